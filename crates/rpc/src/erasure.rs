@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use carnax_core::id::{Incarnation, PartitionIndex, SegmentNumber, TopicId};
+use carnax_core::id::{Incarnation, LogIndex, PartitionIndex, SegmentNumber, TopicId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
@@ -105,7 +105,11 @@ pub struct KeyFindings {
 
 /// Requests the next step of an erasure (linearizable read at the leader).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlanErasure {}
+pub struct PlanErasure {
+    /// The lease of the worker, which gets no step while another one erases. Workers up to version 0.5 name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease: Option<LogIndex>,
+}
 
 /// The reply to [`PlanErasure`], if a step is due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,6 +24,7 @@ pub mod acl;
 mod audit;
 mod columns;
 mod commit;
+mod compaction;
 pub mod concern;
 mod erasure;
 mod fetch;
@@ -56,10 +57,10 @@ pub use carnax_core::metadata::{
     ClassicAssignment, ClassicDescription, ClassicGeneration, ClassicHeartbeat, ClassicJoin,
     ClassicMemberDescription, ClassicMetadata, ClassicPhase, ClassicProtocol, ClassicSync, ClusterStatus,
     ClusterUpgraded, CommitEvent, CommitNotice, CommittedNow, CommittedOffset, CommittedRange,
-    CompactionFinished, CompactionPlan, CompactionRound, CompatibilityLevel, Condition, ConditionKind,
-    CoveringPage, DeadForgotten, DeadList, DeadObject, DeadObjects, DeadPage, DeadRange, DeadReason,
-    DeleteGroup, DeleteQueue, DeleteSchemas, DeleteTopic, DeleteWakeup, DeletedGroup, DeletedQueue,
-    DeletedTopic, DeletedWakeup, DescribeCluster, DescribeFencingToken, DescribeGroup, DescribeMaintenance,
+    CompactionFinished, CompactionRound, CompatibilityLevel, Condition, ConditionKind, CoveringPage,
+    DeadForgotten, DeadList, DeadObject, DeadObjects, DeadPage, DeadRange, DeadReason, DeleteGroup,
+    DeleteQueue, DeleteSchemas, DeleteTopic, DeleteWakeup, DeletedGroup, DeletedQueue, DeletedTopic,
+    DeletedWakeup, DescribeCluster, DescribeFencingToken, DescribeGroup, DescribeMaintenance,
     DescribeProducer, DescribeSettings, DescribeSubject, DescribeTransaction, DescribeUsage, DiskUsage,
     DropTable, EndTransaction, ExchangeNotices, FencedEpoch, FetchFrom, FetchPlan, FindDead, FindOrphans,
     FindSchemas, FindScramKeys, FinishCompaction, ForgetDead, FrontendList, FrontendNotices,
@@ -74,29 +75,29 @@ pub use carnax_core::metadata::{
     MemberAssignment, MemberDescription, MembershipChanged, MergePart, MessageRange, MessagesSettled,
     NodeChecksum, NodeRole, NodeStatus, OffsetCommit, OffsetsCommitted, OpenKafkaProducer, OpenSession,
     Orphans, PageList, PagePart, PagePlan, PageReplaced, PartitionFence, PartitionNotice, PartitionOffsets,
-    PlanCompaction, PlanFetch, PlanPage, PlannedPage, PlannedSlice, ProducerDescription, ProducerPair,
-    ProducerStamp, QueueCounts, QueueMemberDescription, QueueOrder, QueuePartition, QueueReset, QueueStart,
-    QueueTotals, RankedFrontends, ReadableRange, ReceiveScope, RemoveNode, ReplaceByPage, ReplaceSlices,
-    ReplacedPart, ReportHealth, ReportJob, ReportTable, ReportUsage, RevokeToken, RevokedToken, Routing,
-    SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemaVersionPage, SchemasFound,
-    ScramKeysFound, SegmentOutcome, SegmentsCommitted, SequenceMode, SessionOpened, SetFencingToken,
-    SettingsDescription, SlicesReplaced, SourceSlice, StageOffsets, StagedOffset, StateCheckpoint,
-    StateChecksum, StateComparison, StoredSchema, StreamCall, SubjectChanged, SubjectConfig,
-    SubjectDescription, SubjectMode, SubjectVersion, SyncClassicGroup, TableChanged, TableJob,
-    TablePartition, TableProgress, TableSchedule, TableSweep, TableTaken, TableVersion, TakeJob, TakeTable,
-    TokenDescription, TokenNow, TokenPage, TokenTouched, TokenUsage, TopicRef, TopicUsage, TouchToken,
-    TransactionAborted, TransactionDescription, TransactionEnded, TransactionNumber, TransactionPage,
-    TransactionPartition, TransactionState, TransactionStatus, TransactionSummary,
-    TransactionalProducerOpened, TransferLeadership, TrimPartition, TrimmedPartition, UnitOutcome,
-    UnitSettlement, UnitSlice, UnitTransaction, Unsettled, UnsettledReason, UpgradeCluster, UsageDescription,
-    UsageMonth, UsageReported, Validity, VersionFilter, WakeupDescription, WatchCommits, WatchPartitions,
-    WatchedSubject, WatchedSubjects,
+    PlanFetch, PlanPage, PlannedPage, PlannedSlice, ProducerDescription, ProducerPair, ProducerStamp,
+    QueueCounts, QueueMemberDescription, QueueOrder, QueuePartition, QueueReset, QueueStart, QueueTotals,
+    RankedFrontends, ReadableRange, ReceiveScope, RemoveNode, ReplaceByPage, ReplaceSlices, ReplacedPart,
+    ReportHealth, ReportJob, ReportTable, ReportUsage, RevokeToken, RevokedToken, Routing, SchemaFormat,
+    SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemaVersionPage, SchemasFound, ScramKeysFound,
+    SegmentOutcome, SegmentsCommitted, SequenceMode, SessionOpened, SetFencingToken, SettingsDescription,
+    SlicesReplaced, SourceSlice, StageOffsets, StagedOffset, StateCheckpoint, StateChecksum, StateComparison,
+    StoredSchema, StreamCall, SubjectChanged, SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion,
+    SyncClassicGroup, TableChanged, TableJob, TablePartition, TableProgress, TableSchedule, TableSweep,
+    TableTaken, TableVersion, TakeJob, TakeTable, TokenDescription, TokenNow, TokenPage, TokenTouched,
+    TokenUsage, TopicRef, TopicUsage, TouchToken, TransactionAborted, TransactionDescription,
+    TransactionEnded, TransactionNumber, TransactionPage, TransactionPartition, TransactionState,
+    TransactionStatus, TransactionSummary, TransactionalProducerOpened, TransferLeadership, TrimPartition,
+    TrimmedPartition, UnitOutcome, UnitSettlement, UnitSlice, UnitTransaction, Unsettled, UnsettledReason,
+    UpgradeCluster, UsageDescription, UsageMonth, UsageReported, Validity, VersionFilter, WakeupDescription,
+    WatchCommits, WatchPartitions, WatchedSubject, WatchedSubjects,
 };
 
 pub use self::acl::{ChangeAcls, SetDisabled};
 pub use self::audit::{AUDIT_TOPIC, AuditState, DescribeAudit, OpenAudit, audit_topic_id};
 pub use self::columns::{ColumnsCommitted, CommitColumns, InvalidColumns};
 pub use self::commit::{AppendFound, CommitSegments, FindAppend, SegmentCommit, UnitCommit};
+pub use self::compaction::{CompactionPlan, PlanCompaction};
 pub use self::erasure::{
     COUNTED_ERASURES_MAX, ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_SEARCHES_MAX,
     ERASURE_TEXT_BYTES_MAX, ERASURES_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureId,

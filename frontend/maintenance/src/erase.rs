@@ -25,13 +25,13 @@ use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_tables::table::{KeySearch, RowErasure, StoredKey, Tables, Verdict};
 use carnax_rpc::{
-    ERASURE_TEXT_BYTES_MAX, ErasurePlan, ErasureProgress, ErasureTask, KeyFindings, MergePart, PlanErasure,
-    ReportErasure, SourceSlice,
+    ERASURE_TEXT_BYTES_MAX, ErasurePlan, ErasureProgress, ErasureTask, JobLease, KeyFindings, MergePart,
+    PlanErasure, ReportErasure, SourceSlice,
 };
 use carnax_schema::KEY_HEADER;
 use tokio::time::Instant;
 
-use super::sources::Sources;
+use super::sources::{Reads, Sources};
 use super::upload::{PlanTime, replace, upload};
 use super::{JOB_TIME_MAX, Maintenance, MaintenanceError, Outcome, StopCheck};
 
@@ -40,12 +40,13 @@ type Report = (ErasureProgress, KeyFindings);
 /// Executes steps until none is due, or the time for a job is over.
 pub(super) async fn erase(
     maintenance: &Maintenance,
+    job: &JobLease,
     stop: StopCheck<'_>,
 ) -> Result<Outcome, MaintenanceError> {
     let deadline = Instant::now() + JOB_TIME_MAX;
     let is_late = || stop() || Instant::now() >= deadline;
     while !is_late() {
-        let plan = match maintenance.client.query(PlanErasure {}).await {
+        let plan = match maintenance.client.query(PlanErasure { lease: Some(job.lease) }).await {
             // Nodes of earlier versions have no erasures.
             Err(problem) if problem.code == ErrorCode::RouteNotFound => None,
             plan => plan?,
@@ -111,7 +112,7 @@ impl LogStep<'_> {
         let (on, partition) = (part.on, part.on.partition);
         let first = *part.slices.first().ok_or_else(|| MaintenanceError::Plan("no slices".to_owned()))?;
         let slices = part.slices.iter().map(|source| (on, source.slice));
-        let sources = Sources::read(self.maintenance, slices.collect()).await?;
+        let sources = Sources::read(self.maintenance, slices.collect(), Reads::Wide).await?;
         let damaged = |reason| {
             let reason = format!("partition {partition}, {reason}");
             (ErasureProgress::Damaged { segment: first.segment, reason }, KeyFindings::default())

@@ -21,8 +21,10 @@ mod dead_letters;
 mod erase;
 mod lease_renewal;
 mod merge;
+mod new_objects;
 mod orphans;
 mod page_out;
+mod removals;
 mod sources;
 mod tables;
 mod throttle;
@@ -83,7 +85,7 @@ pub struct Maintenance {
     pub(crate) throttle: Arc<RequestThrottle>,
     /// The appends that share the process with the worker.
     pub appends: AppendLoad,
-    /// Notified when a worker of this process starts a merge plan.
+    /// Notified when a worker of this process starts a plan of a merge or of key compaction.
     pub(crate) merging: Arc<Notify>,
     /// The bytes of the largest merge plan that fits into its memory.
     pub(crate) merge_plan_bytes: u64,
@@ -344,8 +346,8 @@ impl Maintenance {
             JobTask::Merge => merge::merge(self, job, &limit, totals).await,
             JobTask::CompactKeys => {
                 // Each has its own time, and runs even if the other fails.
-                let compacted = compact::compact(self, &limit, totals).await;
-                match (Box::pin(erase::erase(self, stop)).await?, compacted?) {
+                let compacted = compact::compact(self, job, &limit, totals).await;
+                match (Box::pin(erase::erase(self, job, stop)).await?, compacted?) {
                     (Outcome::Finished, outcome) | (outcome, _) => Ok(outcome),
                 }
             }

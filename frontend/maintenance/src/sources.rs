@@ -1,7 +1,8 @@
 //! Reads the slices of a plan from the object store, each object once: whole if most of it is needed, otherwise in
 //! ranges. Bytes that this frontend has uploaded or fetched are taken from its cache while they are there.
 //!
-//! A footer gets a request of its own only if a batch might be packed, which depends on a flag in the footer.
+//! A footer gets a request of its own only if a batch might be packed, which depends on a flag in the footer, and only in
+//! [wide](Reads::Wide) reads.
 //!
 //! Design: `docs/dev/design/merges.md`.
 
@@ -36,6 +37,10 @@ const SMALL_BATCH_BYTES: usize = 32 * 1024;
 const SMALL_OBJECT_BYTES: u64 = 1024 * 1024;
 /// Ranges with smaller gaps are read as one: a gap takes less time than another request.
 const GAP_BYTES_MAX: u64 = 1024 * 1024;
+/// The same for narrow reads.
+const NARROW_GAP_BYTES_MAX: u64 = 256 * 1024;
+/// Narrow reads take a small object as a whole if no more than this, or a third of it, is not needed.
+const NARROW_EXCESS_BYTES: u64 = 4 * 1024;
 /// The largest joined range, which bounds the memory for bytes that are not needed.
 const JOINED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// The first read from the end of an object to find its footer: at least this size, or this fraction of the object, which
@@ -49,10 +54,21 @@ pub(super) struct Sources(BTreeMap<(SegmentKey, u64), SliceResult>);
 
 type SliceResult = Result<SliceContent, String>;
 
+/// How much is read besides the slices.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reads {
+    /// Whole objects if that saves requests, and footers.
+    Wide,
+    /// Little, because many other plans need the rest of the same objects. Without a footer, each small batch that has no
+    /// producer id counts as encoded by a frontend.
+    Narrow,
+}
+
 /// An object and the slices that are read from it, in order of their positions.
 struct SourceObject {
     stored: CachedObject,
     slices: Vec<(TopicPartition, PlannedSlice)>,
+    reads: Reads,
 }
 
 impl Sources {
@@ -61,10 +77,11 @@ impl Sources {
     pub(super) async fn read(
         maintenance: &Maintenance,
         slices: Vec<(TopicPartition, PlannedSlice)>,
+        reads: Reads,
     ) -> Result<Self, MaintenanceError> {
         let buffers = &SliceBuffers::new(&slices);
         let budget = &ByteBudget::new(PARALLEL_BYTES_MAX);
-        let read = futures::stream::iter(by_object(slices))
+        let read = futures::stream::iter(by_object(slices, reads))
             .map(|object| read_object(maintenance, budget, buffers, object));
         let mut objects = read.buffer_unordered(PARALLEL_OBJECTS);
         let mut sources = BTreeMap::new();
@@ -139,31 +156,35 @@ fn with_footer(bytes: Bytes, footer: &Footer, on: TopicPartition, slice: &Planne
     })
 }
 
-/// Returns `None` if a batch is malformed or might be packed. The batches that a frontend encodes have no producer id.
-fn without_footer(bytes: &Bytes) -> Option<SliceContent> {
+/// Marks the batches that might be packed as encoded by a frontend. Those that a frontend encodes have no producer id.
+fn without_footer(bytes: Bytes) -> SliceResult {
     let mut rest = bytes.clone();
     let mut encoded_by_frontend = Vec::new();
-    while let Some(batch) = Batch::parse_next(&mut rest).ok()? {
-        if batch.bytes().len() < SMALL_BATCH_BYTES && batch.header().producer_id < 0 {
-            return None;
-        }
-        encoded_by_frontend.push(false);
+    while let Some(batch) = Batch::parse_next(&mut rest).map_err(|error| error.to_string())? {
+        encoded_by_frontend.push(batch.bytes().len() < SMALL_BATCH_BYTES && batch.header().producer_id < 0);
     }
-    Some(SliceContent { bytes: bytes.clone(), encoded_by_frontend })
+    Ok(SliceContent { bytes, encoded_by_frontend })
 }
 
-fn by_object(mut slices: Vec<(TopicPartition, PlannedSlice)>) -> Vec<SourceObject> {
+fn by_object(mut slices: Vec<(TopicPartition, PlannedSlice)>, reads: Reads) -> Vec<SourceObject> {
     slices.sort_unstable_by_key(|(_, slice)| (slice.segment, slice.bytes.start));
     let objects = slices.chunk_by(|(_, a), (_, b)| a.segment == b.segment);
     objects
-        .map(|slices| SourceObject { stored: CachedObject::of(&slices[0].1), slices: slices.to_vec() })
+        .map(|slices| SourceObject { stored: CachedObject::of(&slices[0].1), slices: slices.to_vec(), reads })
         .collect()
 }
 
 /// Joins ascending ranges where one larger request is cheaper than several small ones.
-fn join(ranges: Vec<ByteRange>, size: u64) -> Vec<ByteRange> {
+fn join(ranges: Vec<ByteRange>, size: u64, reads: Reads) -> Vec<ByteRange> {
     let bytes: u64 = ranges.iter().map(|range| range.length).sum();
-    if size <= SMALL_OBJECT_BYTES || bytes >= size / 2 {
+    let is_small = size <= SMALL_OBJECT_BYTES;
+    let (is_whole, gap_max) = match reads {
+        Reads::Wide => (is_small || bytes >= size / 2, GAP_BYTES_MAX),
+        Reads::Narrow => {
+            (is_small && size <= bytes + NARROW_EXCESS_BYTES.max(size / 3), NARROW_GAP_BYTES_MAX)
+        }
+    };
+    if is_whole {
         return vec![ByteRange { start: 0, length: size }];
     }
     let mut joined: Vec<ByteRange> = Vec::new();
@@ -171,7 +192,7 @@ fn join(ranges: Vec<ByteRange>, size: u64) -> Vec<ByteRange> {
         let end = range.start + range.length;
         match joined.last_mut() {
             Some(last)
-                if range.start <= last.start + last.length + GAP_BYTES_MAX
+                if range.start <= last.start + last.length + gap_max
                     && end - last.start <= JOINED_BYTES_MAX =>
             {
                 last.length = last.length.max(end - last.start);
@@ -206,8 +227,8 @@ async fn read_slices(
     buffers: &SliceBuffers,
     object: &SourceObject,
 ) -> Result<Result<Vec<SliceResult>, SegmentError>, ObjectStoreError> {
-    let SourceObject { stored, slices } = object;
-    let ranges = join(slices.iter().map(|(_, slice)| slice.bytes).collect(), stored.size);
+    let SourceObject { stored, slices, reads } = object;
+    let ranges = join(slices.iter().map(|(_, slice)| slice.bytes).collect(), stored.size, *reads);
     let mut found = Vec::with_capacity(slices.len());
     let mut footer = None;
     for range in ranges {
@@ -227,10 +248,15 @@ async fn read_slices(
     }
     let footer = match footer {
         Some(footer) => footer,
-        None => match found.iter().map(|bytes| without_footer(bytes.as_ref().ok()?).map(Ok)).collect() {
-            Some(contents) => return Ok(Ok(contents)),
-            None => read_footer(maintenance, budget, *stored).await?,
-        },
+        None => {
+            let guessed: Vec<SliceResult> =
+                found.iter().map(|bytes| without_footer(bytes.clone()?)).collect();
+            let is_certain = |content: &SliceContent| !content.encoded_by_frontend.contains(&true);
+            if *reads == Reads::Narrow || guessed.iter().all(|found| found.as_ref().is_ok_and(is_certain)) {
+                return Ok(Ok(guessed));
+            }
+            read_footer(maintenance, budget, *stored).await?
+        }
     };
     let found = found.into_iter().zip(slices);
     Ok(footer

@@ -33,7 +33,7 @@ enum Work {
     Jobs,
     /// Jobs of the log, when the queue with this URL announces them.
     AnnouncedJobs(String),
-    /// Jobs of the log, when another worker of this process starts a merge plan. An idle cluster pays nothing for this.
+    /// Jobs of the log, when another worker of this process starts a plan. An idle cluster pays nothing for this.
     Merges,
     /// Periodically.
     Tables,

@@ -460,7 +460,6 @@ fn job_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(query(inner, answer::list_pages))
         .unary(command!(inner, ForgetDead => DeadForgotten))
         .unary(command!(inner, ReplaceSlices => SlicesReplaced))
-        .unary(timed_query(inner, answer::plan_compaction))
         .unary(command!(inner, FinishCompaction => CompactionFinished))
         .unary(timed_query(inner, answer::plan_page))
         .unary(command!(inner, ReplaceByPage => PageReplaced))

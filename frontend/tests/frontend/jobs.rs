@@ -1,6 +1,7 @@
 //! Maintenance jobs and verification.
 
 pub(crate) mod compacting;
+mod compaction_plans;
 pub(crate) mod maintenance;
 pub(crate) mod merging;
 pub(crate) mod paging;

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{DueWork, MergePlanner, NextJob};
 use carnax_metadata_state::{State, answer};
 use carnax_rpc::{
-    CompactionPlan, DeadObjects, DescribeMaintenance, ErasureList, ErasurePlan, FindDead, FindOrphans,
-    JobTaken, ListErasures, MaintenanceDescription, MergePlan, Orphans, PagePlan, PlanCompaction,
-    PlanErasure, PlanMerge, PlanPage, TakeJob,
+    CompactionPlan, DeadObjects, DescribeMaintenance, ErasureId, ErasureList, ErasurePlan, FindDead,
+    FindOrphans, JobTaken, ListErasures, MaintenanceDescription, MergePlan, Orphans, PagePlan,
+    PlanCompaction, PlanErasure, PlanMerge, PlanPage, TakeJob,
 };
 
 use super::{Handle, stale_incarnation};
@@ -83,25 +84,34 @@ impl Handle {
             .await
     }
 
-    /// Plans a merge. Only the leader answers: the plan contains the log time of the new object, and a follower's log time does not
+    /// Makes a plan. Only the leader answers: the plan contains the log time of the new object, and a follower's log time does not
     /// advance without new entries.
-    pub(crate) async fn plan_merge(&self, request: PlanMerge) -> Result<MergePlan, Problem> {
+    async fn plan<T: Send + 'static>(
+        &self,
+        plan: impl Fn(&mut MergePlanner, &State, Timestamp) -> Result<T, Problem> + Send + Sync + 'static,
+    ) -> Result<T, Problem> {
         self.linearizable_at_leader().await?;
         let _scanning = self.0.job_scan.scanning.lock().await;
         let now = self.log_time();
-        self.counted(self.search_merges(move |planner, state| planner.plan(state, &request, now)).await)
+        self.counted(self.search_merges(move |planner, state| plan(planner, state, now)).await)
+    }
+
+    pub(crate) async fn plan_merge(&self, request: PlanMerge) -> Result<MergePlan, Problem> {
+        self.plan(move |planner, state, now| planner.plan(state, &request, now)).await
     }
 
     pub(crate) async fn plan_compaction(&self, request: PlanCompaction) -> Result<CompactionPlan, Problem> {
-        let view = self.linearizable_at_leader().await?;
-        let mut planner = self.0.job_scan.compactions.lock().unwrap_or_else(PoisonError::into_inner);
-        self.counted(planner.plan(&view.state, &request, self.log_time()))
+        self.plan(move |planner, state, now| planner.compactions.plan(state, &request, now)).await
     }
 
-    pub(crate) async fn plan_erasure(&self, _: PlanErasure) -> Result<Option<ErasurePlan>, Problem> {
-        self.linearizable_at_leader().await?;
-        let now = self.log_time();
-        Ok(self.search(move |state| answer::plan_erasure(state, now)).await)
+    pub(crate) async fn plan_erasure(&self, request: PlanErasure) -> Result<Option<ErasurePlan>, Problem> {
+        self.plan(move |planner, state, now| Ok(planner.compactions.plan_erasure(state, &request, now))).await
+    }
+
+    /// Whether an erasure waits for a round of key compaction.
+    pub(crate) async fn compaction_delays(&self, id: ErasureId) -> bool {
+        let _scanning = self.0.job_scan.scanning.lock().await;
+        self.search_merges(move |planner, state| planner.compactions.delays_erasure(state, id)).await
     }
 
     pub(crate) async fn list_erasures(&self, request: ListErasures) -> Result<ErasureList, Problem> {

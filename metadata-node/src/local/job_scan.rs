@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::answer::{CompactionPlanner, DueWork, MergePlanner};
+use carnax_metadata_state::answer::{DueWork, MergePlanner};
 use carnax_rpc::JobKind;
 use tokio::time::Instant;
 
@@ -18,7 +18,6 @@ pub(crate) struct JobScan {
     pub(crate) scanning: tokio::sync::Mutex<()>,
     /// Shared with the thread that searches a large state.
     pub(crate) merges: Arc<Mutex<MergePlanner>>,
-    pub(crate) compactions: Mutex<CompactionPlanner>,
     /// How often workers have asked for a job, a table or dead letters.
     requests: AtomicU64,
 }

@@ -47,6 +47,9 @@ async fn advance(handle: &Handle) -> Result<(), Problem> {
     let finished =
         handle.search(move |state| answer::erasures_to_advance(state, now, backup_start, &inspected));
     for (id, from) in finished.await {
+        if handle.compaction_delays(id).await {
+            continue;
+        }
         handle.propose(Command::AdvanceErasure { id, from }).await?;
         tracing::info!(topic = %id.topic, erasure = id.number, stage = ?from, "finished stage of erasure");
     }

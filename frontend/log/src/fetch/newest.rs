@@ -1,5 +1,5 @@
-//! Decides which records of a partition remain: the newest of each key, as far as one round has read. Key
-//! compaction and the tables of compacted topics use it.
+//! Decides which records of a partition remain: the newest of each key, as far as one round has read. The
+//! tables of compacted topics use it.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -65,30 +65,5 @@ impl NewestOffsets {
 
     pub fn is_superseded(&self, offset: Offset, key: &[u8]) -> bool {
         self.offsets.get(&key_hash(self.seed, key)).is_some_and(|newest| *newest > offset)
-    }
-}
-
-/// Selects the records that remain, and notes whether tombstones are among them.
-#[derive(Debug)]
-pub struct RecordFilter<'a> {
-    pub newest: &'a NewestOffsets,
-    /// Tombstones below this offset are removed.
-    pub tombstones_until: Offset,
-    pub tombstones_left: bool,
-}
-
-impl RecordFilter<'_> {
-    /// Records without a key remain, and so do all records that the round has not read.
-    pub fn keeps(&mut self, offset: Offset, record: &Record) -> bool {
-        let Some(key) = record.key.as_ref().filter(|_| offset < self.newest.until) else { return true };
-        if self.newest.is_superseded(offset, key) {
-            return false;
-        }
-        if record.value.is_some() {
-            return true;
-        }
-        let keeps = offset >= self.tombstones_until;
-        self.tombstones_left |= keeps;
-        keeps
     }
 }

@@ -1,15 +1,17 @@
 //! Compacts random logs with few keys round by round, and compares them with a map of the newest record of each key.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
-use carnax_core::id::{PartitionIndex, SegmentId, SegmentNumber, TopicId};
+use carnax_core::id::{Incarnation, LogIndex, PartitionIndex, SegmentId, SegmentNumber, TopicId};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord, Record};
-use carnax_core::segment::PartitionBatches;
-use carnax_rpc::PlannedSlice;
+use carnax_core::rewrite::{Keep, Part, for_each_record, rewrite};
+use carnax_core::segment::{PartitionBatches, SegmentWriter};
+use carnax_core::time::Timestamp;
 use proptest::prelude::*;
 
+use super::survey::group_length;
 use super::*;
 
 const KEYS: u8 = 6;
@@ -136,42 +138,42 @@ struct CompactedLog {
 
 /// Runs one round, which joins up to three slices into one object.
 fn compact(slices: &[Stored], new: Range<Offset>, tombstones_until: Offset, keys_max: usize) -> CompactedLog {
-    let mut newest = NewestOffsets::new(3, new.clone(), keys_max);
-    for stored in slices.iter().filter(|stored| stored.slice.end_offset > new.start) {
-        let mut has_room = true;
-        let content = sources(std::slice::from_ref(stored)).slice(&stored.slice).unwrap();
-        for_each_record(&stored.slice, content.bytes, |offset, record| {
-            has_room = newest.add(offset, record);
-            has_room
-        })
-        .unwrap();
-        if !has_room {
-            break;
-        }
-        newest.advance(stored.slice.end_offset);
-    }
-    let mut filter = RecordFilter { newest: &newest, tombstones_until, tombstones_left: false };
-    let mut compacted = Vec::new();
-    for group in slices.chunks(3) {
-        let all: Vec<SourceSlice> = group
+    let round = CompactionRound {
+        on: on(),
+        stamp: false,
+        follows: LogIndex(0),
+        clean_until: new.start,
+        until: new.end,
+        tombstones_until,
+        slices: slices
             .iter()
             .map(|stored| SourceSlice { segment: SegmentNumber(0), slice: stored.slice })
-            .collect();
-        let base = group[0].slice.base_offset;
-        if base >= newest.until() {
-            compacted.extend_from_slice(group);
-            continue;
-        }
-        let mut keeps = |offset: Offset, record: &Record| filter.keeps(offset, record);
-        let part = Part { on: on(), stamp: false, slices: &all };
-        let found = sources(group);
+            .collect(),
+    };
+    let key_bytes = (0..).find(|bytes| KeyMap::capacity(*bytes) >= keys_max as u64).unwrap();
+    let found = sources(slices);
+    let mut survey = Survey::new(&round, 3, key_bytes);
+    while survey.next_slices().is_some() {
+        survey.step(&found).unwrap();
+    }
+    let Findings { parts, removals, clean_until, tombstones_left } = survey.finish();
+    let in_parts: u64 = parts.iter().map(|part| removals.count(&part.slices)).sum();
+
+    let mut compacted = Vec::new();
+    let mut dropped = 0;
+    for group in round.slices.chunks(3) {
+        let mut keeps = removals.filter(group);
+        let part = Part { on: on(), stamp: false, slices: group };
         let read = |source: &SourceSlice| found.slice(&source.slice);
-        let rewritten = rewrite(part, read, Keep::Where(&mut keeps)).unwrap();
-        let stored = store(rewritten.unit, base, group[group.len() - 1].slice.end_offset, true);
+        let rewritten = rewrite(part, read, Keep::Where(&mut |offset, _| keeps(offset))).unwrap();
+        let end = group[group.len() - 1].slice.end_offset;
+        let stored = store(rewritten.unit, group[0].slice.base_offset, end, true);
         assert_eq!(stored.slice.max_timestamp, rewritten.max_timestamp);
+        dropped += rewritten.dropped;
         compacted.push(stored);
     }
-    CompactedLog { slices: compacted, clean_until: newest.until(), tombstones_left: filter.tombstones_left }
+    assert_eq!(dropped, in_parts, "the parts have all removed records");
+    CompactedLog { slices: compacted, clean_until, tombstones_left }
 }
 
 fn sources(stored: &[Stored]) -> Sources {
@@ -201,7 +203,8 @@ fn a_group_covers_the_holes_of_aborted_transactions_as_far_as_a_slice_can() {
         SourceSlice { segment: SegmentNumber(0), slice }
     };
     let last = u64::from(u32::MAX);
-    assert_eq!(groups(&[5, last + 4, last + 5, last + 9].map(at)), [0..2, 2..4]);
+    let slices = [5, last + 4, last + 5, last + 9].map(at);
+    assert_eq!((group_length(&slices), group_length(&slices[2..])), (2, 2));
 }
 
 proptest! {

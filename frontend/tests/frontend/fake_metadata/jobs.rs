@@ -9,8 +9,8 @@ use carnax_metadata_state::answer::{self, DueWork, NextJob};
 use carnax_metadata_state::{Command, CommandRequest, Reply};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
-    DescribeMaintenance, EraseKeys, FindDead, JobTaken, ListErasures, MaintenanceDescription, MergePlan,
-    PlanErasure, PlanMerge, ReportErasure, TakeJob,
+    CompactionPlan, DescribeMaintenance, EraseKeys, ErasurePlan, FindDead, JobTaken, ListErasures,
+    MaintenanceDescription, MergePlan, PlanCompaction, PlanErasure, PlanMerge, ReportErasure, TakeJob,
 };
 
 use super::{Inner, Log, handler, timed_query};
@@ -25,7 +25,8 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(handler(inner, plan_merge))
         .unary(handler(inner, propose::<EraseKeys>))
         .unary(handler(inner, propose::<ReportErasure>))
-        .unary(timed_query(inner, |state, _: &PlanErasure, now| Ok(answer::plan_erasure(state, now))))
+        .unary(handler(inner, plan_compaction))
+        .unary(handler(inner, plan_erasure))
         .unary(timed_query(inner, |state, request: &ListErasures, now| {
             answer::list_erasures(state, request, now, ARCHIVED, &answer::ObjectTopics::new())
         }))
@@ -72,4 +73,16 @@ fn plan_merge(inner: &Inner, request: &PlanMerge) -> Result<MergePlan, Problem> 
     inner.check_quorum()?;
     let Log { state, time, merges, .. } = &mut *inner.log();
     merges.plan(state, request, *time)
+}
+
+fn plan_compaction(inner: &Inner, request: &PlanCompaction) -> Result<CompactionPlan, Problem> {
+    inner.check_quorum()?;
+    let Log { state, time, merges, .. } = &mut *inner.log();
+    merges.compactions.plan(state, request, *time)
+}
+
+fn plan_erasure(inner: &Inner, request: &PlanErasure) -> Result<Option<ErasurePlan>, Problem> {
+    inner.check_quorum()?;
+    let Log { state, time, merges, .. } = &mut *inner.log();
+    Ok(merges.compactions.plan_erasure(state, request, *time))
 }

@@ -35,6 +35,10 @@ pub struct Worker {
 }
 
 pub fn worker(frontend: &Frontend) -> Worker {
+    worker_with(frontend, |_| {})
+}
+
+pub fn worker_with(frontend: &Frontend, change: impl FnOnce(&mut Settings)) -> Worker {
     let metadata = vec![frontend.metadata.address.clone()];
     let mut settings = Settings::new(metadata, "memory://test".parse().unwrap());
     settings.calls.try_timeout = Duration::from_millis(200);
@@ -42,6 +46,7 @@ pub fn worker(frontend: &Frontend) -> Worker {
     // A single slow append saturates the worker's frontend.
     settings.append.uploads_max = 1;
     settings.append.upload_deadline = Duration::from_secs(600);
+    change(&mut settings);
     let components = Components {
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),

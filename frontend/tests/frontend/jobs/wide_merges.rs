@@ -15,7 +15,7 @@ const PARTITIONS: u64 = 12;
 const SEGMENTS: u64 = 18;
 
 /// Text that compression shrinks by less than a fifth.
-fn noise(bytes: usize) -> String {
+pub(super) fn noise(bytes: usize) -> String {
     let mut hasher = DefaultHasher::new();
     let letter = |index| {
         hasher.write_usize(index);

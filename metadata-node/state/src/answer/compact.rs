@@ -2,17 +2,18 @@
 //!
 //! Design: `docs/dev/design/key-compaction.md`.
 
+mod planner;
+
 use std::ops::ControlFlow;
 
-use carnax_core::id::{LogIndex, TopicPartition};
+use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TableMode;
-use carnax_rpc::{CompactionPlan, CompactionRound, PlanCompaction, SourceSlice, TopicConfig};
+use carnax_rpc::{CompactionRound, SourceSlice, TopicConfig};
 
-use super::partitions::partitions_from;
+pub use self::planner::{CompactionPlanner, plan_compaction};
 use super::planned;
 use super::timestamp_type::CommonTimestampType;
 use crate::State;
@@ -25,60 +26,12 @@ use crate::maintenance::compact::{Compaction, compactable_end};
 pub(super) struct CompactionCandidate {
     on: TopicPartition,
     pub(super) due_since: Timestamp,
+    /// The size of the partition.
+    bytes: u64,
     known: Compaction,
     tombstones_until: Offset,
     /// The round ends before this offset.
     until: Offset,
-}
-
-/// Plans rounds like [`plan_compaction`], and passes a partition on which a whole job was spent in vain. Otherwise, a round
-/// that always fails, or that outlasts a Lambda invocation, would begin every job. It is not replicated: a new leader only
-/// offers that partition once more.
-#[derive(Debug, Default)]
-pub struct CompactionPlanner {
-    /// The partition with which the last job began.
-    began_with: Option<TopicPartition>,
-    /// The last finished round at that time.
-    last_finished: Option<(TopicPartition, LogIndex)>,
-}
-
-impl CompactionPlanner {
-    /// Plans the next round.
-    ///
-    /// # Errors
-    /// `unavailable` before the bootstrap.
-    pub fn plan(
-        &mut self,
-        state: &State,
-        request: &PlanCompaction,
-        now: Timestamp,
-    ) -> Result<CompactionPlan, Problem> {
-        if request.after.is_some() {
-            return plan_compaction(state, request, now);
-        }
-        let last_finished = state.compactions.last_finished();
-        let after = self.began_with.filter(|_| last_finished == self.last_finished);
-        let plan = plan_compaction(state, &PlanCompaction { after }, now)?;
-        *self = Self { began_with: plan.round.as_ref().map(|round| round.on), last_finished };
-        Ok(plan)
-    }
-}
-
-/// Plans the next round of key compaction. Due partitions take turns: a worker that begins a job knows no previous partition,
-/// and continues after the last finished round of the cluster.
-///
-/// # Errors
-/// `unavailable` before the bootstrap.
-pub fn plan_compaction(
-    state: &State,
-    request: &PlanCompaction,
-    now: Timestamp,
-) -> Result<CompactionPlan, Problem> {
-    let incarnation = state.cluster()?.incarnation;
-    let after = request.after.or_else(|| state.compactions.last_finished().map(|(on, _)| on));
-    let round = partitions_from(state, after)
-        .find_map(|partition| plan_round(state, &compaction_candidate(state, partition, now)?));
-    Ok(CompactionPlan { log_time: now, incarnation, round })
 }
 
 /// The round that a partition needs, if any.
@@ -98,7 +51,8 @@ pub(super) fn compaction_candidate(
     let (due_since, until) = range_to_compact(state, PartitionRef { on, topic, partition }, &known, now)?;
     let removable = known.removable_tombstones(partition, config.delete_retention, state.deletion_time(now));
     let tombstones_until = removable.map_or(Offset::ZERO, |(until, _)| until);
-    Some(CompactionCandidate { on, due_since, known, tombstones_until, until })
+    let bytes = partition.slices.summary().bytes;
+    Some(CompactionCandidate { on, due_since, bytes, known, tombstones_until, until })
 }
 
 /// Since when a partition needs a round, and the offset at which that round ends; none if it needs no round.
@@ -137,9 +91,7 @@ fn range_to_compact(
         return None;
     }
     let clean_bytes = slices.summary().bytes.saturating_sub(all_new);
-    let is_overdue = config.max_compaction_lag.is_some_and(|lag| {
-        oldest_new_record(state, topic, partition, known).is_some_and(|oldest| now.since(oldest) >= lag)
-    });
+    let is_overdue = is_overdue(state, of, now);
     let enough = |new: u64| {
         new > 0
             && (is_awaited
@@ -174,6 +126,18 @@ fn range_to_compact(
         since = since.or(first.filter(|_| enough(new_bytes)).map(|first| first.max(next_round)));
     }
     Some((since?.min(now), until))
+}
+
+/// Whether a record that is not compacted yet is older than `max.compaction.lag.ms`.
+fn is_overdue(
+    state: &State,
+    PartitionRef { on, topic, partition }: PartitionRef<'_>,
+    now: Timestamp,
+) -> bool {
+    topic.typed.max_compaction_lag.is_some_and(|lag| {
+        let oldest = oldest_new_record(state, topic, partition, &state.compactions.get(on));
+        oldest.is_some_and(|oldest| now.since(oldest) >= lag)
+    })
 }
 
 fn is_past_commit_deadline(state: &State, slice: &Slice, now: Timestamp) -> bool {

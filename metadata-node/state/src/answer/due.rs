@@ -34,6 +34,8 @@ pub struct DueWork {
     found: BTreeMap<JobKind, Found>,
     /// Number of running and due plans of merges: at most this many workers can merge in parallel.
     merge_plans: u64,
+    /// The same for key compaction.
+    compaction_plans: u64,
     /// When a job of each kind was last assigned.
     given: BTreeMap<JobKind, Timestamp>,
     /// The tables that need a worker.
@@ -76,9 +78,16 @@ impl DueWork {
     /// Same as [`find`](Self::find), but the slices that a planner has given to workers are not due.
     pub fn find_with(planner: &mut MergePlanner, state: &State, now: Timestamp, archived: LogIndex) -> Self {
         let tables = DueTables::find(state, now, archived);
-        let mut due =
-            Self { scanned: now, found: BTreeMap::new(), merge_plans: 0, given: BTreeMap::new(), tables };
+        let mut due = Self {
+            scanned: now,
+            found: BTreeMap::new(),
+            merge_plans: 0,
+            compaction_plans: 0,
+            given: BTreeMap::new(),
+            tables,
+        };
         let mut merges = MergeTotals::default();
+        let mut compactions = Vec::new();
         let backlog = planner.backlog(state, now);
         let search = planner.search(state, now);
         for partition in partitions_from(state, None) {
@@ -90,6 +99,7 @@ impl DueWork {
             }
             if let Some(candidate) = compaction_candidate(state, partition, now) {
                 due.add(JobKind::CompactKeys, candidate.due_since);
+                compactions.push(candidate);
             }
             if let Some(slices) = slices_to_page(state, partition) {
                 due.add(JobKind::PageOut, append_time(state, &slices));
@@ -98,6 +108,7 @@ impl DueWork {
         for (since, _) in due_erasures(state, now) {
             due.add(JobKind::CompactKeys, since);
         }
+        due.compaction_plans = planner.compactions.useful_workers(state, &compactions, now);
         due.merge_plans = merges.objects(state.settings.typed.merge_bytes) + backlog.plans;
         if let Some((since, plans)) = planner.erasure_backlog(state, now) {
             due.add(JobKind::Merge, since);
@@ -140,10 +151,15 @@ impl DueWork {
         }
     }
 
-    /// Whether another worker is useful. Several workers merge only if each can fill an object; otherwise they would
+    /// Whether another worker is useful. Several workers merge or compact only if each can fill a plan; otherwise they would
     /// write smaller objects and read the same sources.
     fn needs_worker(&self, kind: JobKind, workers: usize) -> bool {
-        workers == 0 || kind == JobKind::Merge && self.merge_plans > workers as u64
+        let plans = match kind {
+            JobKind::Merge => self.merge_plans,
+            JobKind::CompactKeys => self.compaction_plans,
+            JobKind::CollectOrphans | JobKind::CollectDead | JobKind::PageOut => 1,
+        };
+        workers == 0 || plans > workers as u64
     }
 }
 

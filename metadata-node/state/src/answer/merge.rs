@@ -34,6 +34,7 @@ use self::round::{Round, RoundSegments};
 pub(super) use self::run::Run;
 use self::search::RunSearch;
 use self::waiting::WaitingRuns;
+use super::compact::CompactionPlanner;
 use super::planned;
 use super::timestamp_type::CommonTimestampType;
 use crate::State;
@@ -48,6 +49,8 @@ use crate::maintenance::retention;
 /// two workers may get the same slices once.
 #[derive(Debug, Clone, Default)]
 pub struct MergePlanner {
+    /// The plans of key compaction, which has the same workers.
+    pub compactions: CompactionPlanner,
     claims: Claims,
     erasure: ErasurePass,
     /// The number of the first segment that has not been in a round. A segment is offered once, so that slices that

@@ -133,6 +133,8 @@ impl FeatureLevel {
     pub(crate) const SEQUENCES_FOLLOW_NAMES: Self = Self::V0_6;
     /// A temporary producer expires after the lifetime in its id, and its old epochs are refused afterwards.
     pub(crate) const TEMPORARY_PRODUCERS: Self = Self::V0_6;
+    /// Several workers can compact keys at the same time.
+    pub(crate) const PARALLEL_COMPACTION: Self = Self::V0_6;
     /// Deletions can pause while log time may be wrong.
     pub const DELETION_PAUSE: Self = Self::V0_6;
     /// Urgent jobs have a reserve in the limit of unfinished messages, and do not wait for an overdue schedule.

@@ -86,11 +86,10 @@ impl Compactions {
         self.0.iter()
     }
 
-    /// The partition whose round has finished last, with the log index of that round.
-    pub(crate) fn last_finished(&self) -> Option<(TopicPartition, LogIndex)> {
+    /// The partition whose round has finished last.
+    pub(crate) fn last_finished(&self) -> Option<TopicPartition> {
         // The time comes first, because paging in changes the index.
-        let (on, last) = self.0.iter().max_by_key(|(_, known)| (known.finished.1, known.finished.0))?;
-        Some((*on, last.finished.0))
+        self.0.iter().max_by_key(|(_, known)| (known.finished.1, known.finished.0)).map(|(on, _)| *on)
     }
 
     /// Records a finished round if it follows the last one; returns whether it does.

@@ -24,7 +24,7 @@ use imbl::OrdMap;
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 
-/// Workers that can merge concurrently, from level 14 on.
+/// Workers that can merge concurrently, from level 14 on. As many can compact keys from level 15 on.
 pub(crate) const MERGE_WORKERS_MAX: usize = 256;
 
 /// The search for orphans, and the workers of the other jobs.
@@ -324,10 +324,11 @@ impl JobWorkers {
 }
 
 /// The number of workers that can have a job of this kind at the same time.
-fn workers_max(kind: JobKind, level: FeatureLevel) -> usize {
+pub(crate) fn workers_max(kind: JobKind, level: FeatureLevel) -> usize {
     match kind {
         JobKind::Merge if level >= FeatureLevel::WIDE_ROUNDS => MERGE_WORKERS_MAX,
         JobKind::Merge if level >= FeatureLevel::PARALLEL_MERGES => limits::MERGE_WORKERS_MAX,
+        JobKind::CompactKeys if level >= FeatureLevel::PARALLEL_COMPACTION => MERGE_WORKERS_MAX,
         _ => 1,
     }
 }

@@ -12,6 +12,8 @@ use crate::offset::Offset;
 use crate::time::Timestamp;
 
 /// Requests the next key compaction (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanCompaction {
     /// The partition of the previous plan. Later partitions are preferred, so that all get a turn.
@@ -19,6 +21,8 @@ pub struct PlanCompaction {
 }
 
 /// The reply to [`PlanCompaction`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactionPlan {
     /// Log time. The ids of new objects have this time or a later one.

@@ -132,7 +132,7 @@ pub(crate) fn forget_dead(draw: &Draw) -> Option<Command> {
 }
 
 pub(crate) fn finish_compaction(draw: &Draw) -> Option<Command> {
-    let plan = answer::plan_compaction(draw.state, &PlanCompaction { after: None }, draw.now).ok()?;
+    let plan = answer::plan_compaction(draw.state, &PlanCompaction::default(), draw.now).ok()?;
     let round = plan.round?;
     Some(Command::FinishCompaction(FinishCompaction {
         incarnation: plan.incarnation,

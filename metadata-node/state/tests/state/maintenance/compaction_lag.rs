@@ -12,7 +12,7 @@ use crate::writer::at;
 
 /// The round that is due some time after the start of the test.
 fn round_after(log: &Log, millis: i64) -> Option<CompactionRound> {
-    let request = PlanCompaction { after: None };
+    let request = PlanCompaction::default();
     answer::plan_compaction(&log.writer.cluster.state, &request, at(START + millis)).unwrap().round
 }
 

@@ -1,62 +1,252 @@
-//! Goal: partitions take turns in key compaction, although all are always due and no worker remembers the previous job.
+//! Goal: partitions share plans of key compaction, all get their turn although they are always due, and workers get different ones.
 
+use carnax_core::id::{LogIndex, PartitionIndex, TopicPartition};
+use carnax_core::limits;
 use carnax_core::offset::Offset;
-use carnax_metadata_state::answer::CompactionPlanner;
-use carnax_metadata_state::{Command, FeatureLevel};
-use carnax_rpc::{FinishCompaction, PlanCompaction};
+use carnax_metadata_state::answer::{self, DueWork, MergePlanner, NextJob};
+use carnax_metadata_state::{Command, FeatureLevel, Reply};
+use carnax_rpc::{
+    AfterReport, CompactionRound, EraseKeys, ErasureId, ErasureProgress, FinishCompaction, JobKind,
+    PlanCompaction, PlanErasure, ReportErasure, ReportJob, TakeJob,
+};
 
-use crate::support::{Cluster, INCARNATION, create, read_snapshot, snapshot_bytes, topic_id};
+use crate::support::{Cluster, INCARNATION, create, read_snapshot, snapshot_bytes, topic_id, topic_ref};
 use crate::writer::{Writer, at, records};
 
-fn compacted_topic() -> Writer {
-    let mut cluster = Cluster::of_level(FeatureLevel::CURRENT);
-    let config = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "5000")];
-    cluster.apply(create("t", topic_id(1), 5, &config)).unwrap();
-    Writer::of(cluster)
+/// The size of a partition after one append.
+const SLICE_BYTES: u64 = 10;
+const WITH_LAG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "5000")];
+
+struct Leader {
+    writer: Writer,
+    planner: MergePlanner,
+    partitions: Vec<u32>,
 }
 
-/// Makes all partitions due, and runs a job that ends after two rounds or at a failing partition. Returns the compacted ones.
-fn run_job(writer: &mut Writer, planner: &mut CompactionPlanner, failing: &[u32]) -> Vec<u32> {
-    writer.accepted(records(topic_id(1), &[0, 1, 2, 3, 4]));
-    writer.wait(5_000);
-
-    let cluster = &mut writer.cluster;
-    let mut request = PlanCompaction { after: None };
-    let mut compacted = Vec::new();
-    for _ in 0..2 {
-        let round = planner.plan(&cluster.state, &request, at(cluster.now)).unwrap().round.unwrap();
-        if failing.contains(&round.on.partition.0) {
-            break;
-        }
-        let finish = FinishCompaction {
-            incarnation: INCARNATION,
-            on: round.on,
-            follows: round.follows,
-            clean_until: round.until,
-            tombstones_until: Offset::ZERO,
-            tombstones_left: false,
-        };
-        cluster.apply(Command::FinishCompaction(finish)).unwrap();
-        request.after = Some(round.on);
-        compacted.push(round.on.partition.0);
+impl Leader {
+    /// All partitions of its topic are due.
+    fn new(level: FeatureLevel, partitions: u32, config: &[(&str, &str)]) -> Self {
+        let mut cluster = Cluster::of_level(level);
+        cluster.apply(create("t", topic_id(1), partitions, config)).unwrap();
+        let partitions = (0..partitions).collect();
+        let mut leader = Self { writer: Writer::of(cluster), planner: MergePlanner::default(), partitions };
+        leader.append();
+        leader
     }
-    compacted
+
+    fn append(&mut self) {
+        self.writer.accepted(records(topic_id(1), &self.partitions));
+        self.writer.wait(5_000);
+    }
+
+    fn take(&mut self, worker: &str) -> Option<LogIndex> {
+        let request = TakeJob { worker: worker.to_owned(), kind: Some(JobKind::CompactKeys) };
+        let Ok(Reply::JobTaken(taken)) = self.writer.cluster.apply(Command::TakeJob(request)) else {
+            panic!()
+        };
+        taken.job.map(|job| job.lease)
+    }
+
+    fn release(&mut self, lease: LogIndex) {
+        let report =
+            ReportJob { kind: JobKind::CompactKeys, lease, folders_done: 0, next: AfterReport::LayDown };
+        self.writer.cluster.apply(Command::ReportJob(report)).unwrap();
+    }
+
+    fn needs_worker(&mut self) -> bool {
+        let Cluster { state, now, .. } = &self.writer.cluster;
+        let due = DueWork::find_with(&mut self.planner, state, at(*now), LogIndex(0));
+        answer::next_job(state, &due, "new", at(*now)) == NextJob::Take(JobKind::CompactKeys)
+    }
+
+    fn ask(&mut self, request: &PlanCompaction) -> Vec<CompactionRound> {
+        let Cluster { state, now, .. } = &self.writer.cluster;
+        self.planner.compactions.plan(state, request, at(*now)).unwrap().take_rounds()
+    }
+
+    /// Plans for a worker that has memory for some slices.
+    fn plan(&mut self, lease: LogIndex, slices: u64) -> Vec<CompactionRound> {
+        self.ask(&request(lease, slices))
+    }
+
+    fn start_erasure(&mut self) -> ErasureId {
+        let erase =
+            EraseKeys { topic: topic_ref("t"), salt: 1, digests: [7].into(), dry_run: false, given: None };
+        let Ok(Reply::ErasureStarted(id)) = self.writer.cluster.apply(Command::EraseKeys(erase)) else {
+            panic!()
+        };
+        id
+    }
+
+    fn erases(&mut self, lease: LogIndex) -> bool {
+        let Cluster { state, now, .. } = &self.writer.cluster;
+        self.planner.compactions.plan_erasure(state, &PlanErasure { lease: Some(lease) }, at(*now)).is_some()
+    }
+
+    fn finish(&mut self, rounds: &[CompactionRound]) {
+        for round in rounds {
+            let finish = FinishCompaction {
+                incarnation: INCARNATION,
+                on: round.on,
+                follows: round.follows,
+                clean_until: round.until,
+                tombstones_until: Offset::ZERO,
+                tombstones_left: false,
+            };
+            self.writer.cluster.apply(Command::FinishCompaction(finish)).unwrap();
+        }
+    }
+}
+
+fn request(lease: LogIndex, slices: u64) -> PlanCompaction {
+    PlanCompaction { lease: Some(lease), bytes_max: Some(slices * SLICE_BYTES), ..PlanCompaction::default() }
+}
+
+fn indexes(rounds: &[CompactionRound]) -> Vec<u32> {
+    rounds.iter().map(|round| round.on.partition.0).collect()
 }
 
 #[test]
 fn a_job_continues_after_the_last_one_even_with_a_new_leader() {
-    let mut writer = compacted_topic();
-    for expected in [[0, 1], [2, 3], [4, 0], [1, 2]] {
-        writer.cluster.state = read_snapshot(&snapshot_bytes(&writer.cluster.state)).unwrap();
-        assert_eq!(run_job(&mut writer, &mut CompactionPlanner::default(), &[]), expected);
+    for has_lease in [true, false] {
+        let mut leader = Leader::new(FeatureLevel::CURRENT, 5, &WITH_LAG);
+        for expected in [0, 1, 2, 3, 4, 0, 1] {
+            leader.writer.cluster.state =
+                read_snapshot(&snapshot_bytes(&leader.writer.cluster.state)).unwrap();
+            leader.planner = MergePlanner::default();
+            let lease = leader.take("a").filter(|_| has_lease);
+            let rounds = leader.ask(&PlanCompaction { lease, ..PlanCompaction::default() });
+            assert_eq!(indexes(&rounds), [expected]);
+            leader.finish(&rounds);
+            leader.append();
+        }
     }
 }
 
 #[test]
-fn failing_partitions_get_a_whole_job_each_and_stop_no_others() {
-    let mut writer = compacted_topic();
-    let mut planner = CompactionPlanner::default();
-    let jobs: Vec<_> = (0..5).map(|_| run_job(&mut writer, &mut planner, &[1, 2])).collect();
-    assert_eq!(jobs, [vec![0], vec![], vec![], vec![3, 4], vec![0]]);
-    assert_eq!(run_job(&mut writer, &mut planner, &[]), [1, 2]);
+fn one_plan_has_a_thousand_small_partitions_if_the_cluster_and_the_worker_support_it() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 1_000, &WITH_LAG);
+    assert_eq!(leader.ask(&PlanCompaction::default()).len(), 1);
+    let lease = leader.take("a").unwrap();
+    assert_eq!(indexes(&leader.plan(lease, 1_000)), leader.partitions);
+    assert!(!leader.needs_worker());
+
+    let mut old = Leader::new(FeatureLevel(11), 5, &WITH_LAG[..1]);
+    let lease = old.take("a").unwrap();
+    assert_eq!(old.plan(lease, 1_000).len(), 1);
+}
+
+#[test]
+fn workers_get_different_partitions_and_only_as_many_start_as_there_are_plans() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 5, &WITH_LAG);
+    let mut leases = Vec::new();
+    for (worker, expected) in [("a", &[0, 1][..]), ("b", &[2, 3]), ("c", &[4])] {
+        assert!(leader.needs_worker());
+        let lease = leader.take(worker).unwrap();
+        assert_eq!(indexes(&leader.plan(lease, 2)), expected);
+        leases.push(lease);
+    }
+    assert!(!leader.needs_worker());
+    assert_eq!(leader.ask(&PlanCompaction::default()), [], "an old worker avoids them too");
+    leader.writer.cluster.state = read_snapshot(&snapshot_bytes(&leader.writer.cluster.state)).unwrap();
+    assert_eq!(indexes(&leader.plan(leases[1], 2)), [2, 3], "the reply was lost");
+
+    leader.writer.wait(limits::JOB_LEASE.as_millis().try_into().unwrap());
+    assert_eq!(leader.plan(leases[0], 2), []);
+    let lease = leader.take("d").unwrap();
+    assert_eq!(indexes(&leader.plan(lease, 2)), [4], "the plans of expired leases are offered again");
+}
+
+#[test]
+fn workers_without_leases_in_their_requests_and_those_of_earlier_levels_compact_alone() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 5, &WITH_LAG);
+    leader.take("old").unwrap();
+    leader.ask(&PlanCompaction { bytes_max: Some(SLICE_BYTES), ..PlanCompaction::default() });
+    assert!(!leader.needs_worker());
+
+    let mut leader = Leader::new(FeatureLevel(14), 5, &WITH_LAG);
+    let lease = leader.take("a").unwrap();
+    assert_eq!(indexes(&leader.plan(lease, 2)), [0, 1]);
+    assert!(!leader.needs_worker());
+    assert_eq!(leader.take("b"), None);
+}
+
+#[test]
+fn an_overdue_partition_is_in_the_next_plan_beside_240_busy_ones_and_does_not_stop_them() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 240, &WITH_LAG[..1]);
+    leader.writer.cluster.apply(create("late", topic_id(2), 1, &WITH_LAG)).unwrap();
+    let mut topics = Vec::new();
+    for plan in 0..8 {
+        if plan == 2 || plan >= 4 {
+            leader.writer.accepted(records(topic_id(2), &[0]));
+            leader.writer.wait(5_000);
+        }
+        // Each partition fills a plan.
+        let lease = leader.take("a").unwrap();
+        let rounds = leader.plan(lease, 1);
+        topics.extend(rounds.iter().map(|round| round.on.topic));
+        leader.finish(&rounds);
+    }
+    assert_eq!(topics, [1, 1, 2, 1, 2, 1, 2, 1].map(topic_id));
+}
+
+#[test]
+fn damaged_partitions_are_left_out_and_one_that_fails_its_plans_ends_up_alone() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 64, &WITH_LAG);
+    let lease = leader.take("a").unwrap();
+    let damaged: Vec<TopicPartition> = leader.plan(lease, 64)[1..].iter().map(|round| round.on).collect();
+    assert_eq!(indexes(&leader.ask(&PlanCompaction { damaged, ..request(lease, 64) })), [0]);
+
+    let (mut lease, mut compacted, mut failures) = (lease, 0, 0);
+    while compacted < 63 {
+        let rounds = leader.plan(lease, 64);
+        if indexes(&rounds).contains(&21) {
+            failures += 1;
+            assert!(failures <= 7, "each failure halves the plan");
+            leader.release(lease);
+            lease = leader.take("a").unwrap();
+        } else {
+            compacted += rounds.len();
+            leader.finish(&rounds);
+        }
+    }
+    assert_eq!(indexes(&leader.plan(lease, 64)), [21]);
+}
+
+#[test]
+fn an_erasure_gets_one_worker_and_does_not_wait_for_a_long_round() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 1, &WITH_LAG);
+    let compactor = leader.take("a").unwrap();
+    assert_eq!(leader.plan(compactor, 1).len(), 1);
+    assert!(!leader.needs_worker());
+    leader.start_erasure();
+    assert!(leader.needs_worker());
+
+    let eraser = leader.take("b").unwrap();
+    assert!(leader.erases(eraser));
+    assert!(!leader.needs_worker());
+    assert!(!leader.erases(compactor));
+    assert!(leader.erases(eraser));
+    leader.release(eraser);
+    assert!(leader.erases(compactor));
+}
+
+#[test]
+fn an_erasure_waits_for_the_uploads_of_a_round_that_has_the_erased_slices() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 1, &WITH_LAG);
+    let lease = leader.take("a").unwrap();
+    leader.plan(lease, 1);
+    let id = leader.start_erasure();
+    let delays =
+        |leader: &Leader| leader.planner.compactions.delays_erasure(&leader.writer.cluster.state, id);
+    assert!(!delays(&leader), "the search does not wait");
+
+    let progress = ErasureProgress::Searched { partition: PartitionIndex(0), until: Offset(1) };
+    let report = ReportErasure { incarnation: INCARNATION, id, step: 0, progress, findings: None };
+    leader.writer.cluster.apply(Command::ReportErasure(report)).unwrap();
+    assert!(delays(&leader));
+
+    leader.writer.wait(1);
+    assert_eq!(leader.plan(lease, 1).len(), 1);
+    assert!(!delays(&leader), "a later plan has the new slices");
 }

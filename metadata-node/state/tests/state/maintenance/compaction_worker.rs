@@ -69,7 +69,7 @@ impl CompactionWorker {
     /// Plans a round if one is due.
     pub(crate) fn plan(&mut self, cluster: &Cluster, bucket: &Bucket, slices_per_object: usize) {
         let now = Timestamp::from_millis(cluster.now);
-        let plan = answer::plan_compaction(&cluster.state, &PlanCompaction { after: None }, now);
+        let plan = answer::plan_compaction(&cluster.state, &PlanCompaction::default(), now);
         let CompactionPlan { round: Some(plan), .. } = plan.unwrap() else { return };
         let mut newest = BTreeMap::new();
         let mut until = plan.clean_until.0;

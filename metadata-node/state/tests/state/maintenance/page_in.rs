@@ -61,7 +61,7 @@ fn only_the_last_page_is_paged_in_and_only_with_its_own_content() {
 fn a_round_that_was_planned_without_the_slices_of_a_page_cannot_finish() {
     let (mut log, pages) = paged_log(12, START);
     let cluster = &mut log.writer.cluster;
-    let plan = answer::plan_compaction(&cluster.state, &PlanCompaction { after: None }, at(cluster.now));
+    let plan = answer::plan_compaction(&cluster.state, &PlanCompaction::default(), at(cluster.now));
     let round = plan.unwrap().round.unwrap();
     for page in pages.iter().rev() {
         cluster.apply(page_in(page)).unwrap();

@@ -235,8 +235,7 @@ fn key_compaction_waits_for_the_export_and_stays_on_until_a_drop() {
     let mut fixture = Fixture::new(&[ON, ("cleanup.policy", "compact")]);
     (0..3).for_each(|_| fixture.append(0, 10));
     let round_end = |fixture: &Fixture| {
-        let plan =
-            answer::plan_compaction(&fixture.cluster.state, &PlanCompaction { after: None }, fixture.now());
+        let plan = answer::plan_compaction(&fixture.cluster.state, &PlanCompaction::default(), fixture.now());
         plan.unwrap().round.map(|round| round.until.0)
     };
     assert_eq!(round_end(&fixture), None);
@@ -276,8 +275,7 @@ fn the_compaction_lag_passes_a_stopped_export_but_keeps_its_tombstones() {
     let mut fixture = Fixture::new(&[ON, ("cleanup.policy", "compact"), lag, ("delete.retention.ms", "0")]);
     let round = |fixture: &mut Fixture, after: i64| {
         fixture.cluster.now += after;
-        let plan =
-            answer::plan_compaction(&fixture.cluster.state, &PlanCompaction { after: None }, fixture.now());
+        let plan = answer::plan_compaction(&fixture.cluster.state, &PlanCompaction::default(), fixture.now());
         plan.unwrap().round.map(|round| (round.until.0, round.tombstones_until.0))
     };
     fixture.export(&[0, 0]);

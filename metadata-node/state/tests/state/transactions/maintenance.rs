@@ -93,9 +93,7 @@ impl Fixture {
     }
 
     fn compaction(&self) -> Option<CompactionRound> {
-        answer::plan_compaction(&self.cluster.state, &PlanCompaction { after: None }, self.now())
-            .unwrap()
-            .round
+        answer::plan_compaction(&self.cluster.state, &PlanCompaction::default(), self.now()).unwrap().round
     }
 
     fn finish_compaction(&mut self, round: &CompactionRound, until: u64) -> Outcome {

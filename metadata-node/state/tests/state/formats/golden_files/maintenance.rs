@@ -68,7 +68,7 @@ pub(crate) fn cluster_with_maintenance() -> Cluster {
         let appended = segment(cluster.segment(100 + u128::from(number)), slices);
         cluster.commit(session, number, vec![appended]).unwrap();
     }
-    let request = PlanCompaction { after: None };
+    let request = PlanCompaction::default();
     let plan = answer::plan_compaction(&cluster.state, &request, Timestamp::from_millis(cluster.now));
     let CompactionRound { slices, follows, .. } = plan.unwrap().round.unwrap();
     let numbers: Vec<_> = slices.iter().map(|source| source.segment).collect();

@@ -1,13 +1,14 @@
-//! One new object of a merge plan: rewrite, upload, replace.
+//! One new object of a plan: rewrite, upload, replace.
 
 use bytes::BytesMut;
 use carnax_core::record::Batch;
 use carnax_core::rewrite::{Keep, Part, rewrite_from};
 use carnax_core::segment::{PartitionBatches, SegmentWriter};
-use carnax_rpc::{MergePart, MergePlan, ReplacedPart, SourceSlice};
+use carnax_rpc::{MergePart, ReplacedPart, SourceSlice};
 
+use super::{Rewrite, WrittenObject};
 use crate::sources::Sources;
-use crate::upload::{PlanTime, replace, upload};
+use crate::upload::{replace, upload};
 use crate::{Maintenance, MaintenanceError};
 
 /// The parts of a wide round are rewritten in steps of this size, and the batches of each step move into a large buffer. The
@@ -16,7 +17,7 @@ const STEP_BYTES: usize = 4 * 1024 * 1024;
 
 /// A new object that is not yet written.
 #[derive(Default)]
-pub(super) struct MergedObject {
+pub(super) struct NewObject {
     writer: SegmentWriter,
     /// The parts that it replaces.
     pub(super) parts: Vec<MergePart>,
@@ -24,12 +25,12 @@ pub(super) struct MergedObject {
     pub(super) damaged: Vec<(MergePart, String)>,
 }
 
-impl MergedObject {
-    pub(super) fn rewrite(plan: &MergePlan, sources: &Sources, parts: Vec<MergePart>) -> Self {
+impl NewObject {
+    pub(super) fn rewrite(rewrite: &Rewrite, sources: &Sources, parts: Vec<MergePart>) -> Self {
         let mut object = Self::default();
         let mut buffer = BytesMut::new();
         for part in parts {
-            let added = rewrite_part(plan, sources, &part, &mut buffer)
+            let added = rewrite_part(rewrite, sources, &part, &mut buffer)
                 .and_then(|unit| object.writer.push_unit(unit).map_err(|full| full.to_string()));
             match added {
                 Ok(()) => object.parts.push(part),
@@ -47,9 +48,8 @@ impl MergedObject {
     pub(super) async fn write(
         self,
         maintenance: &Maintenance,
-        plan: &MergePlan,
-        time: PlanTime,
-    ) -> Result<(), MaintenanceError> {
+        Rewrite { plan, time, .. }: &Rewrite,
+    ) -> Result<WrittenObject, MaintenanceError> {
         let Self { writer, parts, .. } = self;
         let uploaded = upload(maintenance, plan.incarnation, time.now(), writer).await?;
         let replaced = parts
@@ -57,23 +57,26 @@ impl MergedObject {
             .zip(&uploaded.slices)
             .map(|(part, new)| ReplacedPart { base_offset: plan.start_of(part), ..part.replaced_by(new) });
         let replaced = replace(maintenance, &uploaded, replaced.collect()).await?.replaced;
-        count(maintenance, uploaded.size, &parts, &replaced);
-        Ok(())
+        Ok(WrittenObject { size: uploaded.size, parts: parts.into_iter().zip(replaced).collect() })
     }
 }
 
 fn rewrite_part(
-    plan: &MergePlan,
+    Rewrite { plan, removals, .. }: &Rewrite,
     sources: &Sources,
     part: &MergePart,
     buffer: &mut BytesMut,
 ) -> Result<Vec<PartitionBatches>, String> {
-    let rewrite = |slices| {
-        let read = |source: &SourceSlice| sources.slice(&source.slice);
-        rewrite_from(plan.start_of(part), Part { on: part.on, stamp: part.stamp, slices }, read, Keep::All)
-    };
+    let start = plan.start_of(part);
+    let whole = Part { on: part.on, stamp: part.stamp, slices: &part.slices };
+    let read = |source: &SourceSlice| sources.slice(&source.slice);
+    // Not in steps: each one without remaining records would leave an empty batch.
+    if let Some(removals) = removals.get(&part.on) {
+        let mut keeps = removals.filter(&part.slices);
+        return Ok(rewrite_from(start, whole, read, Keep::Where(&mut |offset, _| keeps(offset)))?.unit);
+    }
     if plan.object_bytes_max.is_none() {
-        return Ok(rewrite(&part.slices[..])?.unit);
+        return Ok(rewrite_from(start, whole, read, Keep::All)?.unit);
     }
     let mut bytes = 0;
     // A step does not end at a hole, which would then not be filled.
@@ -87,7 +90,7 @@ fn rewrite_part(
     });
     let mut unit = Vec::new();
     for slices in steps {
-        let mut step = rewrite(slices)?.unit;
+        let mut step = rewrite_from(start, Part { slices, ..whole }, read, Keep::All)?.unit;
         for batch in step.iter_mut().flat_map(|entry| &mut entry.batches) {
             if buffer.capacity() < batch.bytes().len() {
                 *buffer = BytesMut::with_capacity(STEP_BYTES.max(batch.bytes().len()));
@@ -101,18 +104,4 @@ fn rewrite_part(
         unit.extend(step);
     }
     Ok(unit)
-}
-
-fn count(maintenance: &Maintenance, size: u64, parts: &[MergePart], replaced: &[bool]) {
-    let metrics = &maintenance.metrics.maintenance;
-    metrics.merges.inc();
-    metrics.merged_bytes.inc_by(size);
-    for (MergePart { on, slices, .. }, replaced) in parts.iter().zip(replaced) {
-        if *replaced {
-            metrics.merged_slices.inc_by(slices.len() as u64);
-        } else {
-            metrics.merges_lost.inc();
-            tracing::debug!(topic = %on.topic, partition = %on.partition, "discarded merge: the slices have changed");
-        }
-    }
 }
