@@ -108,7 +108,7 @@ async fn exchange(
     };
     let session = Session::new(Arc::clone(server), Arc::clone(&state), peer, certificate, share_session);
     let responding = respond(session, received, replies);
-    let writing = write(server, &mut writer, completed);
+    let writing = write(server, &mut writer, &state, completed);
     let written = tokio::select! {
         biased;
         () = server.brokers.dismissed() => {
@@ -142,11 +142,19 @@ async fn read(
     frames: mpsc::Sender<Frame>,
 ) -> io::Result<()> {
     loop {
+        let closed = async {
+            closing.cancelled().await;
+            state.deferred_close.wait_for_pause().await;
+        };
         let frame = tokio::select! {
             frame = read_frame(server, reader, state) => frame?,
-            () = closing.cancelled() => return Ok(()),
+            () = closed => return Ok(()),
         };
         let Some(frame) = frame else { return Ok(()) };
+        if state.deferred_close.replaces(frame.start.and_then(RequestStart::supported)) {
+            return Ok(());
+        }
+        state.deferred_close.note_received();
         state.transaction_numbers.note_received();
         if frames.send(frame).await.is_err() {
             return Ok(());
@@ -192,6 +200,7 @@ async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replie
 async fn write(
     server: &KafkaServer,
     writer: &mut (impl AsyncWrite + Unpin),
+    state: &ConnectionState,
     mut replies: mpsc::Receiver<Queued>,
 ) -> io::Result<()> {
     let mut spacing = ResponseSpacing::default();
@@ -203,14 +212,16 @@ async fn write(
             }
             Reply::Abandoned => None,
         };
-        let Some(response) = response else { continue };
-        spacing.wait(response.budget_wait, || 1 + replies.len()).await;
-        for part in &response.parts {
-            for chunk in part.chunks(PROGRESS_BYTES) {
-                unless_stalled(server, writer.write_all(chunk)).await?;
+        if let Some(response) = response {
+            spacing.wait(response.budget_wait, || 1 + replies.len()).await;
+            for part in &response.parts {
+                for chunk in part.chunks(PROGRESS_BYTES) {
+                    unless_stalled(server, writer.write_all(chunk)).await?;
+                }
             }
+            unless_stalled(server, writer.flush()).await?;
         }
-        unless_stalled(server, writer.flush()).await?;
+        state.deferred_close.note_answered();
     }
     writer.shutdown().await
 }

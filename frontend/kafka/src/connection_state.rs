@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
+use super::deferred_close::DeferredClose;
 use super::failed_appends::{FailedAppends, FailedBatches};
 use super::incoming::Incoming;
 use super::recreated_topics::RecreatedTopics;
@@ -23,6 +24,7 @@ pub(crate) struct ConnectionState {
     /// The first name that the client has given itself, for logs.
     pub(crate) client: OnceLock<String>,
     pub(crate) append_throttle: AppendThrottle,
+    pub(crate) deferred_close: DeferredClose,
     pub(crate) failed_appends: FailedAppends,
     pub(crate) failed_forwards: FailedBatches,
     pub(crate) recreated_topics: RecreatedTopics,
@@ -38,6 +40,7 @@ impl ConnectionState {
             expects_bare_credentials: AtomicBool::new(false),
             client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
+            deferred_close: DeferredClose::default(),
             failed_appends: FailedAppends::default(),
             failed_forwards: FailedBatches::default(),
             recreated_topics: RecreatedTopics::default(),

@@ -15,6 +15,7 @@ use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
+use super::deferred_close::DeferredClose;
 use super::handlers::absent::{self, Reason};
 use super::handlers::configs::alter::OtherEntries;
 use super::handlers::groups::coordinator::LastReferral;
@@ -63,6 +64,7 @@ pub(crate) struct Call<'a> {
     pub(crate) last_referral: &'a LastReferral,
     pub(crate) idle: &'a IdlePartitions,
     pub(crate) transaction_numbers: &'a TransactionNumbers,
+    pub(crate) deferred_close: &'a DeferredClose,
     pub(crate) share_session: &'a ShareSession,
     pub(crate) hung_up: &'a CancellationToken,
     pub(crate) reservation: &'a Reservation,
@@ -273,6 +275,9 @@ impl<'a> Call<'a> {
     async fn find_coordinator(self, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
         let Self { server, caller, client, last_referral, envelope, .. } = self;
         let stays = coordinator::stays_on_connection(&request, envelope.version, self.lanes.software);
+        if stays {
+            self.deferred_close.enable();
+        }
         let mut response =
             coordinator::find(server, caller, client.id, last_referral, envelope.version, request).await;
         for found in response.coordinators.iter_mut().filter(|found| stays && found.error == KafkaError::None)

@@ -11,7 +11,8 @@
 //! 10 s                   the server closes
 //! ```
 //!
-//! All other requests are served until the end. An error for an offset commit would reach the application.
+//! All other requests are served until the end. An error for an offset commit would reach the application. The
+//! connection of a transactional kafkajs producer can [stay open a little longer](crate::deferred_close).
 //!
 //! Design: `docs/dev/design/kafka-brokers.md`.
 

@@ -23,6 +23,7 @@ mod client;
 mod cluster;
 mod connection;
 mod connection_state;
+mod deferred_close;
 mod dispatch;
 mod engines;
 mod error;

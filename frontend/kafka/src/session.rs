@@ -183,6 +183,11 @@ impl Session {
             Route::Produce => {
                 let (caller, reservation) = self.admit(api, &body).await?;
                 let request = ProduceRequest::decode(body).map_err(invalid)?;
+                if request.transactional_id.is_some() {
+                    self.state
+                        .deferred_close
+                        .note_transactional_append(envelope.version, self.lanes.software);
+                }
                 self.produce(&caller, envelope, request, received, reservation).await
             }
             Route::Call(handler) => {
@@ -234,6 +239,7 @@ impl Session {
             idle: &self.idle,
             share_session: &self.share,
             transaction_numbers: &self.state.transaction_numbers,
+            deferred_close: &self.state.deferred_close,
             hung_up: &self.state.hung_up,
             reservation,
             envelope,

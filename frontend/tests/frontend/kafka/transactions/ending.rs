@@ -94,6 +94,31 @@ async fn a_connection_that_asks_for_the_coordinator_can_end_only_the_transaction
 }
 
 #[tokio::test]
+async fn a_stopping_frontend_closes_the_connection_of_kafkajs_at_an_append_or_in_a_pause() {
+    let mut frontend = start_with_topics().await;
+    let mut busy = Producer::open(&frontend, "x", V1).await;
+    let mut idle = busy.elsewhere(&frontend).await;
+    let find = FindCoordinatorRequest::default().with_key_type(1).with_key(busy.id.0.clone());
+    idle.kafka.call(2, &find).await;
+    assert_eq!(busy.add("a").await, 0);
+    let records = busy.batch("a", "first");
+    busy.kafka.call(7, &busy.request("a", records)).await;
+    let mut other = busy.elsewhere(&frontend).await;
+    assert_eq!(other.add("a").await, 0);
+
+    frontend.begin_stop();
+    other.kafka.assert_closed().await;
+    assert_eq!(busy.kafka.call(2, &find).await.error_code, 0);
+    assert_eq!((busy.end(COMMIT).await, busy.add("a").await), (0, 0));
+    let records = busy.batch("a", "repeated elsewhere");
+    busy.kafka.send(7, &busy.request("a", records)).await;
+    busy.kafka.assert_closed().await;
+    idle.kafka.assert_closed().await;
+    drop((busy, idle, other));
+    frontend.wait_for_exit().await;
+}
+
+#[tokio::test]
 async fn a_new_producer_aborts_the_transaction_of_the_old_one() {
     for protocol in [V1, V2] {
         let frontend = start_with_topics().await;
