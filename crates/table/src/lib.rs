@@ -22,6 +22,7 @@ mod failure;
 mod iceberg;
 mod json;
 mod keyed;
+mod late_rows;
 pub mod limits;
 mod lookup;
 mod merge;
@@ -52,6 +53,7 @@ pub use keyed::{
     KeyKind, PartitionState, Positions, RecordId, Refusal, Removal, RepairRefusal, Review, RowId, SourceInfo,
     Undo, repair_advice,
 };
+pub use late_rows::LateRows;
 pub use merge::Merge;
 pub use period::Partitioning;
 pub use preview::Preview;

@@ -24,6 +24,10 @@ pub const RUN_RECORD_BYTES_MAX: u64 = 1_024 * MIB;
 pub const PERIODS_MAX: usize = 1_000;
 /// The primitive columns of all these files.
 pub const PERIOD_COLUMNS_MAX: usize = 50_000;
+/// Days or hours before the newest of a table for which a small export still writes separate files.
+pub const LATE_PERIODS_MAX: usize = 2;
+/// The records of an export or merge whose late rows leave it unpartitioned.
+pub const UNPARTITIONED_RECORD_BYTES_MAX: u64 = 16 * MIB;
 /// Former columns that new files still have for running streams.
 pub const RETIRED_COLUMNS_MAX: usize = 100;
 /// Snapshots in a version.

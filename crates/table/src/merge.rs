@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::iceberg::manifest_list::{Manifest, OpenRun};
+use crate::limits::UNPARTITIONED_RECORD_BYTES_MAX;
+use crate::period::Partitioning;
 use crate::run::{Contents, OffsetRange, Run, Totals};
 
 /// So many open runs of one level become a run of the next.
@@ -21,6 +23,7 @@ pub struct Merge {
     pub(crate) level: Option<u8>,
     pub(crate) retained_from_ms: i64,
     contents: Contents,
+    has_unpartitioned: bool,
 }
 
 impl Merge {
@@ -28,6 +31,13 @@ impl Merge {
     pub fn matches(&self, runs: &[Run]) -> bool {
         let facts = |of: Contents| (of.totals.rows, of.totals.errors, of.placement);
         facts(self.contents) == facts(Contents::of(runs.iter().map(|run| run.file.contents)))
+    }
+
+    /// The partitioning for its files. [Late rows](crate::LateRows) stay unpartitioned while the result is small and will be
+    /// merged again.
+    pub fn partitioning(&self, wanted: Partitioning) -> Partitioning {
+        let is_small = self.contents.totals.record_bytes <= UNPARTITIONED_RECORD_BYTES_MAX;
+        if self.has_unpartitioned && is_small && self.level.is_some() { Partitioning::None } else { wanted }
     }
 
     pub(crate) fn plan(manifests: &[Manifest]) -> Option<Self> {
@@ -63,6 +73,7 @@ impl Merge {
             sources: sources.iter().map(|(manifest, _)| manifest.path.clone()).collect(),
             level,
             retained_from_ms: contents.clone().map(|run| run.retained_from_ms).fold(i64::MIN, i64::max),
+            has_unpartitioned: contents.clone().any(|run| run.periods.is_none()),
             contents: Contents::of(contents),
         }
     }

@@ -1,7 +1,9 @@
 //! Goal: scattered times cause a bounded number of files, and the manifests of partitions and deleted files can be read.
 
-use carnax_table::limits::PERIODS_MAX;
-use carnax_table::{Change, Columns, PartitionedWriter, Partitioning, Record, data_files, listed_manifests};
+use carnax_table::limits::{PERIODS_MAX, UNPARTITIONED_RECORD_BYTES_MAX};
+use carnax_table::{
+    Change, Columns, LateRows, PartitionedWriter, Partitioning, Record, data_files, listed_manifests,
+};
 
 use crate::bucket::Bucket;
 
@@ -30,6 +32,41 @@ fn hours_beyond_the_limit_share_a_file() {
     let rows = export(&mut bucket, (0..).take(PERIODS_MAX + 50).map(|hour| hour * HOUR_MS));
     assert_eq!(rows, [vec![50], vec![1; PERIODS_MAX]].concat());
     assert_eq!((bucket.data_files().len(), bucket.table.next_merge()), (PERIODS_MAX + 1, None));
+}
+
+#[test]
+fn only_a_small_export_with_several_late_hours_is_unpartitioned() {
+    let mut bucket = Bucket::new();
+    let partitioning = |bucket: &Bucket, hours: &[i64], bytes: u64| {
+        let value = vec![0; usize::try_from(bytes).unwrap()];
+        let mut late = LateRows::new(&bucket.table, Partitioning::Hour);
+        for hour in hours {
+            late.add(&Record { timestamp_ms: hour * HOUR_MS, value: Some(&value), ..Record::default() });
+        }
+        late.partitioning()
+    };
+    assert_eq!(partitioning(&bucket, &[3, 2, 1, 0], 1), Partitioning::Hour, "the table is empty");
+    export(&mut bucket, [0, 10 * HOUR_MS]);
+    assert_eq!(partitioning(&bucket, &[8, 9, 9, 10, 11, 12, 13], 1), Partitioning::Hour);
+    assert_eq!(partitioning(&bucket, &[7, 8, 9], 1), Partitioning::None);
+    assert_eq!(partitioning(&bucket, &[7, 8, 9], UNPARTITIONED_RECORD_BYTES_MAX / 2), Partitioning::Hour);
+}
+
+#[test]
+fn a_merge_partitions_late_rows_when_they_are_many() {
+    let large = usize::try_from(UNPARTITIONED_RECORD_BYTES_MAX).unwrap();
+    for (bytes, expected) in [(1, Partitioning::None), (large, Partitioning::Hour)] {
+        let mut bucket = Bucket::new();
+        for hour in 0..7 {
+            export(&mut bucket, [hour * HOUR_MS]);
+        }
+        let columns = Columns::default();
+        let mut writer = PartitionedWriter::new(&columns, Partitioning::None);
+        writer.add(&Record { value: Some(&vec![b'a'; bytes]), ..Record::default() }).unwrap();
+        let (run, _) = writer.finish(&mut || "late".to_owned(), &[]).unwrap().remove(0);
+        bucket.commit(&Change::Append { columns, runs: vec![run], skipped: 0 });
+        assert_eq!(bucket.table.next_merge().unwrap().partitioning(Partitioning::Hour), expected);
+    }
 }
 
 #[test]

@@ -11,7 +11,8 @@ use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_log::fetch::newest::NewestOffsets;
 use carnax_table::{
-    Columns, Content, Inherited, OffsetRange, Reader, RecordId, Run, StoredRow, Stray, Survey, Totals, Writer,
+    Columns, Content, Inherited, LateRows, OffsetRange, Reader, RecordId, Run, StoredRow, Stray, Survey,
+    Totals, Writer,
 };
 
 use super::plan::Plan;
@@ -38,6 +39,8 @@ pub(super) struct Converter<'a> {
     pub(super) damage: Option<Damage>,
     /// The values that records have left out.
     pub(super) inherited: BTreeMap<RecordId, Vec<Inherited>>,
+    /// Those among the surveyed records.
+    pub(super) late_rows: LateRows,
 }
 
 /// The records that become rows, unless they have expired.
@@ -77,6 +80,7 @@ impl<'a> Converter<'a> {
             selection: Selection::All,
             damage: None,
             inherited: BTreeMap::new(),
+            late_rows: LateRows::new(&table, plan.partitioning),
         })
     }
 
@@ -90,6 +94,7 @@ impl<'a> Converter<'a> {
     ) -> Result<(Columns, Vec<OffsetRange>), Problem> {
         let mut reader = LogReader::new(self.tables, self.plan, ranges);
         let mut survey = Survey::new(columns, self.plan.rules());
+        let mut late_rows = self.late_rows.clone();
         let mut records: u64 = 0;
         self.rows(&mut reader, &mut |record| {
             records += 1;
@@ -99,9 +104,11 @@ impl<'a> Converter<'a> {
                 return Ok(Break(()));
             }
             survey.add(record);
+            late_rows.add(record);
             Ok(Continue(()))
         })
         .await?;
+        self.late_rows = late_rows;
         Ok((survey.finish(), reader.take_ranges()))
     }
 

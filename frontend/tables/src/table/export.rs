@@ -86,7 +86,7 @@ impl Tables {
             return Ok(None);
         }
         let mut reader = LogReader::new(self, plan, &ranges);
-        let mut output = DataFiles::new(plan, &columns, upload);
+        let mut output = DataFiles::partitioned(plan, &columns, upload, converter.late_rows.partitioning());
         converter.write(&mut reader, EXPORT_BYTES_MAX, &mut output).await?;
         let mut progress = Progress::resumed(plan);
         progress.advance(&reader);

@@ -72,7 +72,9 @@ impl Tables {
 
     async fn merge(&self, plan: &Plan, table: &Table, merge: Merge) -> Result<(), Problem> {
         let mut upload = Upload::new(self);
-        let runs = match self.copy_sources(&merge, DataFiles::new(plan, table.columns(), &mut upload)).await {
+        let partitioning = merge.partitioning(plan.partitioning);
+        let output = DataFiles::partitioned(plan, table.columns(), &mut upload, partitioning);
+        let runs = match self.copy_sources(&merge, output).await {
             Ok(runs) => runs,
             Err(problem) if problem.code == ErrorCode::DamagedBatch => {
                 tracing::warn!(topic = %plan.topic.name, %problem, "failed to merge table files, keeping them");

@@ -10,7 +10,7 @@ use carnax_core::object_key::table_folder;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
-use carnax_table::{Columns, OffsetRange, PartitionedWriter, Run};
+use carnax_table::{Columns, OffsetRange, PartitionedWriter, Partitioning, Run};
 
 use super::Tables;
 use super::files::unavailable;
@@ -83,7 +83,16 @@ pub(super) struct DataFiles<'a, 'b> {
 
 impl<'a, 'b> DataFiles<'a, 'b> {
     pub(super) fn new(plan: &'a Plan, columns: &Columns, upload: &'a mut Upload<'b>) -> Self {
-        let writer = PartitionedWriter::new(columns, plan.partitioning).with_keys(plan.keys());
+        Self::partitioned(plan, columns, upload, plan.partitioning)
+    }
+
+    pub(super) fn partitioned(
+        plan: &'a Plan,
+        columns: &Columns,
+        upload: &'a mut Upload<'b>,
+        partitioning: Partitioning,
+    ) -> Self {
+        let writer = PartitionedWriter::new(columns, partitioning).with_keys(plan.keys());
         Self { plan, upload, writer, runs: Vec::new() }
     }
 

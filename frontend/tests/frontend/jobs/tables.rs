@@ -4,6 +4,7 @@ mod capturing;
 mod catalog;
 mod columns;
 mod compacted;
+mod cost;
 mod damaged;
 mod declared;
 mod deleting;

@@ -10,6 +10,9 @@ use crate::table::plan::Plan;
 use crate::table::upload::{DataFiles, Upload, internal};
 use crate::table::{IsLate, Tables};
 
+/// A purge joins only files whose sizes differ by at most this factor.
+const SIZE_FACTOR_MAX: u64 = 8;
+
 impl Tables {
     /// Copies the files that were due at a plan until `is_late`, but at least one.
     pub(in crate::table) async fn purge(&self, first: &Plan, is_late: IsLate<'_>) -> Result<(), Problem> {
@@ -29,7 +32,7 @@ impl Tables {
         }
     }
 
-    /// Replaces the files that have waited longest by one.
+    /// Replaces the file that has waited longest, and other due ones of a similar size, by one.
     async fn purge_some(&self, plan: &Plan, until_ms: i64, is_late: IsLate<'_>) -> Result<(), Problem> {
         let table = self.metadata(plan, plan.table.version).await?;
         let deletes = self.files.deletes(plan.table.id, &table).await?;
@@ -38,6 +41,12 @@ impl Tables {
         let mut due = self.files.cached_runs(plan.table.id, &table).await?;
         due.retain(|run| since_ms(run) <= until_ms);
         due.sort_by_cached_key(since_ms);
+
+        // Small files have the keys that changed recently. In a large file, their next change would cause its next purge.
+        if let Some(first) = due.first().map(|run| run.totals().file_bytes) {
+            let similar = first / SIZE_FACTOR_MAX..=first.saturating_mul(SIZE_FACTOR_MAX);
+            due.retain(|run| similar.contains(&run.totals().file_bytes));
+        }
 
         let mut upload = Upload::new(self);
         let mut output = DataFiles::new(plan, table.columns(), &mut upload);
