@@ -134,6 +134,7 @@ fn queues(router: Router, handle: &Handle) -> Router {
         rpc::FindWorkers => find_workers,
         rpc::FindMessages => find_messages,
         rpc::FindOnceKey => find_once_key,
+        rpc::FindOnceRecords => find_once_records,
         rpc::ChangeMessages => change_messages,
         rpc::ListMessages => list_messages,
         rpc::RedriveMessages => redrive_messages,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use carnax_core::id::{CommitNumber, Incarnation, MessageId, SegmentId, SessionId, TopicPartition};
-use carnax_core::name::TokenId;
+use carnax_core::name::{GroupName, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::mirror::UnitCopy;
@@ -87,6 +87,12 @@ pub struct UnitCommit {
     /// Feature level 15.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub originals: Vec<Option<MessageId>>,
+    /// Records that the frontend has not found in the log. A job that waits in them does not hold the once key. Feature level 15.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<MessageId>,
+    /// A queue that must read the topics of all slices. Feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<GroupName>,
 }
 
 /// Returns the stored response of a unit, if it is a retry (linearizable read). Nodes of version 0.3 lack this call.

@@ -71,3 +71,5 @@ pub const V0_6: u32 = 15;
 pub const REPAIR_UNDO: u32 = V0_6;
 /// A job keeps its id and its once key through death and redrive, and a key can end with its job.
 pub const JOB_IDENTITY: u32 = V0_6;
+/// An append can name the queue that must read it, and a queue keeps its default topic.
+pub const ENQUEUE: u32 = V0_6;

@@ -115,7 +115,7 @@ pub use self::merge::{MergePlan, PlanMerge};
 pub use self::mirror::ChangeMirror;
 pub use self::missing::{MissingObject, MissingObjects, MissingRecords};
 pub use self::offsets::{FetchOffsets, OffsetPage};
-pub use self::once::OnceKey;
+pub use self::once::{FindOnceRecords, OnceKey, OnceRecordsFound};
 pub use self::producer::{OpenTransactionalProducer, RaiseProducerEpoch};
 pub use self::queue::combined::{COMBINED_CALLS_MAX, CombinedCalls, RepeatedSlices, WorkerCall, WorkerReply};
 pub use self::queue::config::{InvalidQueueConfig, QueueConfig};
@@ -123,7 +123,7 @@ pub use self::queue::messages::{
     ALL_ERRORS_BYTES_MAX, ALL_KEPT_MAX, ChangedMessages, ClaimMessages, DEAD_LETTER_ERROR, DeadLetters,
     DeadLettersTaken, ErrorTexts, ListMessages, ListedRange, MessageHistory, MessagePage, MessagePosition,
     MessageSelection, MessageState, QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX, REDRIVE_SUFFIX, RedriveMessages,
-    TakeDeadLetters, redrive_queue,
+    TakeDeadLetters, redrive_queue, redriven_prefix,
 };
 pub use self::queue::settlement::{
     MessagesReceived, QUEUE_ERROR_BYTES_MAX, RETURNED_LEASES_MAX, ReceiveMessages, ReturnLeases,

@@ -2,8 +2,11 @@
 
 use std::ops::RangeInclusive;
 
+use carnax_core::id::TopicId;
 use ring::digest;
 use serde::{Deserialize, Serialize};
+
+use crate::ReadableRange;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 
@@ -16,7 +19,28 @@ pub struct OnceKey {
     pub keep_millis: u64,
 }
 
+/// Finds the records in which the holder of a once key waits (linearizable read). Nodes before version 0.6 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindOnceRecords {
+    pub topic: TopicId,
+    pub digest: u128,
+}
+
+/// The reply to [`FindOnceRecords`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnceRecordsFound {
+    /// Single records. Empty unless the key is held, and would be free without all of them.
+    pub records: Vec<ReadableRange>,
+}
+
+calls! {
+    made by Frontends:
+    FindOnceRecords => OnceRecordsFound;
+}
+
 impl OnceKey {
+    /// The most records that a unit can report as lost. A job has another one only in a queue where it has died.
+    pub const LOST_RECORDS_MAX: usize = 16;
     pub const LEVEL: u32 = crate::level::V0_5;
     pub const BYTES_MAX: usize = 1_024;
     pub const KEEP_MILLIS: RangeInclusive<u64> = 1_000..=366 * DAY_MILLIS;

@@ -129,6 +129,9 @@ pub struct QueueDescription {
     pub version: u64,
     /// Topics in order of their names.
     pub topics: Vec<QueueTopic>,
+    /// The topic for new jobs. Absent below feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_topic: Option<TopicName>,
     pub start: QueueStart,
     /// Explicitly set entries, without the defaults.
     pub config: ConfigEntries,

@@ -44,6 +44,15 @@ pub(crate) fn wants_ids(headers: &HeaderMap) -> Result<bool, Problem> {
     text_header(headers, "carnax-ids")?.map_or(Ok(false), parse)
 }
 
+/// The queue that must read the records of an append.
+pub(crate) fn reader(headers: &HeaderMap) -> Result<Option<GroupName>, Problem> {
+    let parse = |text| match percent_encoding::percent_decode_str(text).decode_utf8() {
+        Ok(name) => group(&name),
+        Err(_) => Err(invalid("header carnax-queue: expected percent-encoded UTF-8")),
+    };
+    text_header(headers, "carnax-queue")?.map(parse).transpose()
+}
+
 pub(crate) fn producer(text: &str) -> Result<ProducerId, Problem> {
     text.parse().map_err(|error| Problem::new(ErrorCode::InvalidValue, error))
 }

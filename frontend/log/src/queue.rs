@@ -16,6 +16,7 @@ mod attempt;
 mod combine;
 mod cursors;
 mod leases;
+mod once;
 pub mod page;
 mod progress;
 pub mod read;

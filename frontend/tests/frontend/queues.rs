@@ -4,6 +4,7 @@ mod acknowledging;
 mod administration;
 mod combining;
 mod dead_letters;
+mod enqueue;
 mod failures;
 mod identity;
 mod leases;

@@ -10,11 +10,12 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
     COMBINED_CALLS_MAX, ChangeMessages, ChangedMessages, CombinedCalls, DeadLettersTaken, DeclareQueue,
-    DeleteQueue, DeletedQueue, DescribeQueue, FindMessages, FindOnceKey, FindWorkers, HeartbeatQueue, JobIds,
-    JoinQueue, ListMessages, ListQueues, MemberAssignment, MessagePage, MessagesChanged, MessagesFound,
-    MessagesReceived, MessagesSettled, OnceKeyFound, PauseQueue, PurgeQueue, PutQueue, QueueDescription,
-    QueuePage, ReceiveMessages, RedriveMessages, RepeatedSlices, ResetQueue, ReturnLeases, SettleMessages,
-    StreamCall, TakeDeadLetters, WorkerCall, WorkerReply, WorkersFound,
+    DeleteQueue, DeletedQueue, DescribeQueue, FindMessages, FindOnceKey, FindOnceRecords, FindWorkers,
+    HeartbeatQueue, JobIds, JoinQueue, ListMessages, ListQueues, MemberAssignment, MessagePage,
+    MessagesChanged, MessagesFound, MessagesReceived, MessagesSettled, OnceKeyFound, OnceRecordsFound,
+    PauseQueue, PurgeQueue, PutQueue, QueueDescription, QueuePage, ReceiveMessages, RedriveMessages,
+    RepeatedSlices, ResetQueue, ReturnLeases, SettleMessages, StreamCall, TakeDeadLetters, WorkerCall,
+    WorkerReply, WorkersFound,
 };
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use prometheus::proto::MetricFamily;
@@ -96,6 +97,14 @@ impl Handle {
     pub(crate) async fn find_once_key(&self, request: FindOnceKey) -> Result<OnceKeyFound, Problem> {
         let view = self.linearizable().await?;
         self.counted(answer::find_once_key(&view.state, &request, self.estimated_log_time()))
+    }
+
+    pub(crate) async fn find_once_records(
+        &self,
+        request: FindOnceRecords,
+    ) -> Result<OnceRecordsFound, Problem> {
+        let view = self.linearizable().await?;
+        self.counted(answer::find_once_records(&view.state, &request, self.estimated_log_time()))
     }
 
     pub(crate) async fn change_messages(&self, request: ChangeMessages) -> Result<MessagesChanged, Problem> {

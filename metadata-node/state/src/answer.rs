@@ -76,9 +76,9 @@ pub use producer::{
 };
 pub use queue::{
     QueueAnnouncement, QueueLosses, dead_letters, describe_queue, due_dead_letters, find_messages,
-    find_once_key, has_dead_letter_topics, list_messages, list_queues, must_receive, next_dead_letters,
-    queue_announcements, queue_assignment, queue_commands_per_second, queue_descriptions, queue_losses,
-    queue_owner, queues_with_expired_leases, received, returns,
+    find_once_key, find_once_records, has_dead_letter_topics, list_messages, list_queues, must_receive,
+    next_dead_letters, queue_announcements, queue_assignment, queue_commands_per_second, queue_descriptions,
+    queue_losses, queue_owner, queues_with_expired_leases, received, returns,
 };
 pub use registry::{describe_subject, find_schemas, list_schema_versions};
 pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};

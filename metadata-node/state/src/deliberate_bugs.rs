@@ -75,6 +75,10 @@ pub enum DeliberateBug {
     LeakDeadLetters,
     /// One queue can take all unfinished messages of the cluster.
     QueuesShareOneLimit,
+    /// A dead job does not hold its once key.
+    DeadJobFreesKey,
+    /// A job that is sent back from its dead letter gets a new id.
+    RedriveLosesId,
     /// The log does not wait for the export to a table.
     RetainPastExport,
     /// A sweep also deletes files that could still be committed when its mark was set.

@@ -22,6 +22,7 @@ mod capacity;
 mod check;
 mod copies;
 mod endings;
+mod enqueue;
 mod errors;
 mod extent;
 mod holes;
@@ -106,6 +107,8 @@ pub(crate) struct Queue {
     pub(crate) topics: OrdMap<TopicName, Option<TopicId>>,
     /// The topics that Kafka clients have added, and that the definition does not name.
     pub(crate) implicit: OrdSet<TopicName>,
+    /// Its [default topic](Self::default_topic), if added topics would have changed that.
+    pub(crate) kept_default: Option<TopicName>,
     pub(crate) members: OrdMap<MemberId, Arc<QueueMemberDescription>>,
     pub(crate) totals: QueueTotals,
     /// The partition from which new messages were last taken; the following ones have their turn.
@@ -173,6 +176,7 @@ impl Queue {
             dead_letter_token: None,
             dead_letter_credential: None,
             implicit: OrdSet::new(),
+            kept_default: None,
             sweep: Sweep::default(),
             bookmarks: OrdMap::new(),
             removed: Removed::new(),

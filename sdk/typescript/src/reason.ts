@@ -7,6 +7,7 @@ export const REASONS = [
   'audit_log_protected',
   'registry_follows_mirror',
   'foreign_message',
+  'topic_not_in_queue',
   'unknown_message',
   'deletion_protected',
   'config_follows_mirror',

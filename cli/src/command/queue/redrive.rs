@@ -19,6 +19,7 @@ use carnax_core::limits;
 use carnax_core::metadata::{QueueConfig, QueueOrder};
 use carnax_core::record::DELIVER_AT_HEADER;
 use carnax_core::topic::TopicName;
+use carnax_rpc::redrive_queue;
 use carnax_rpc::schedule::delivery_time;
 use clap::Args;
 use serde::Serialize;
@@ -148,7 +149,7 @@ impl Redrive {
         counts: &mut Counts,
     ) -> anyhow::Result<()> {
         let admin = client.admin();
-        let progress = format!("{}.redrive", self.queue);
+        let progress = redrive_queue(&queue.name).to_string();
         put_progress(&admin, &progress, topic).await?;
         if queue.dead > 0 {
             message(&format!(

@@ -70,6 +70,9 @@ reasons! {
     ForeignMessage = "foreign_message", TopicNotFound,
         "message {actual} is not from a topic of the queue: its topic was deleted or removed, or belongs to another \
          queue or cluster";
+    /// The queue that an append names does not exist, or does not read one of its topics.
+    TopicNotInQueue = "topic_not_in_queue", TopicNotFound,
+        "queue {expected} does not exist, or does not read topic {topic}: no worker would get the job";
     /// No record has ever had the position in a message id.
     UnknownMessage = "unknown_message", InvalidValue, "unknown message {actual}: no record has had this position";
     /// The topic is protected from deletion.

@@ -94,11 +94,14 @@ pub(super) fn plain_slice(unit: &UnitCommit) -> Option<&UnitSlice> {
             copy: None,
             once: None,
             originals,
+            lost,
+            queue: None,
         } if slices.len() == 1
             && routing.is_empty()
             && conditions.is_empty()
             && scheduled.is_empty()
-            && originals.is_empty() =>
+            && originals.is_empty()
+            && lost.is_empty() =>
         {
             slices.first()
         }

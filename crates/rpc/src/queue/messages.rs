@@ -1,10 +1,12 @@
 //! Lists of the messages of a queue, and what happens to dead ones.
 
 use carnax_core::id::{PartitionIndex, TopicPartition};
+use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use ring::digest;
 use serde::{Deserialize, Serialize};
 
 use crate::{DeadRange, DeadReason, JobIds, LeaseId, MessageRange, ReadableRange};
@@ -13,6 +15,8 @@ use crate::{DeadRange, DeadReason, JobIds, LeaseId, MessageRange, ReadableRange}
 pub const DEAD_LETTER_ERROR: &str = "carnax-dead-error";
 /// The end of the name of a [`redrive_queue`].
 pub const REDRIVE_SUFFIX: &str = ".redrive";
+/// The part of a long name that leaves room for `~`, a hash of 16 digits and the suffix.
+const KEPT_NAME_BYTES_MAX: usize = limits::GROUP_NAME_BYTES_MAX - 17 - REDRIVE_SUFFIX.len();
 /// Dead messages that one queue keeps.
 pub const QUEUE_KEPT_MAX: u64 = 100_000;
 /// Dead messages that all queues keep.
@@ -22,10 +26,24 @@ pub const QUEUE_ERRORS_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Memory for the error texts of all queues, in bytes.
 pub const ALL_ERRORS_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The queue on the dead-letter topic of a queue that records which dead letters were sent back; `None` if the name
-/// would be too long.
-pub fn redrive_queue(queue: &GroupName) -> Option<GroupName> {
-    format!("{queue}{REDRIVE_SUFFIX}").parse().ok()
+/// The queue on the dead-letter topic of a queue that records which dead letters were sent back. If the name
+/// would be too long, a hash replaces the end of the queue's name.
+pub fn redrive_queue(queue: &GroupName) -> GroupName {
+    format!("{queue}{REDRIVE_SUFFIX}").parse().unwrap_or_else(|_| {
+        let name = queue.as_str();
+        let kept = name.floor_char_boundary(KEPT_NAME_BYTES_MAX);
+        let hash = digest::digest(&digest::SHA256, name.as_bytes());
+        let hash = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
+        format!("{}~{hash:016x}{REDRIVE_SUFFIX}", &name[..kept])
+            .parse()
+            .expect("the name was shortened to the limit")
+    })
+}
+
+/// The start of the queue's name, if this can be the shortened name of its [`redrive_queue`].
+pub fn redriven_prefix(name: &GroupName) -> Option<&str> {
+    let (prefix, _) = name.as_str().strip_suffix(REDRIVE_SUFFIX)?.rsplit_once('~')?;
+    (prefix.len() + size_of::<char>() > KEPT_NAME_BYTES_MAX).then_some(prefix)
 }
 
 /// Lists messages in order of their positions (linearizable read).

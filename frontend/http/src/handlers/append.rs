@@ -137,6 +137,9 @@ async fn append(
             return Err(body::unsupported_media_type(&media_type, &supported).into());
         }
     };
+    if parameters::reader(headers)?.is_some() {
+        return Err(parameters::invalid("header carnax-queue requires POST /v1/append").into());
+    }
     let topic_id = parameters::topic_id(headers)?;
     let partition_count = parameters::partition_count(headers)?;
     let deduplication = deduplication::read(headers, once, caller, arrived)?;
@@ -166,7 +169,7 @@ async fn append(
     let token = caller.account().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
     let (appended, topics) =
-        services.accept.append_readable(request, parts.extensions.get().copied()).await?;
+        services.queues.append(&services.accept, request, parts.extensions.get().copied()).await?;
     let header = timing.finish(services, caller, &topics, appended.budget_wait);
     let ids = placements.and_then(|placements| placements.ids(&appended, &topics));
     Ok((header, Json(TopicAppended { response: response(appended, &topics)?, ids })))

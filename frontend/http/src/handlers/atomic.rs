@@ -28,8 +28,8 @@ use carnax_frontend_log::append::{Appended, draining};
 use carnax_frontend_log::queue::named;
 use carnax_frontend_log::queue::receipt::unit_settlement;
 use carnax_frontend_services::Services;
-use carnax_rpc::UnitSettlement;
 use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{UnitSettlement, level};
 use http::request::Parts;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -72,6 +72,7 @@ enum Parsed {
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),
         ("carnax-ids" = Option<bool>, Header, description = "Return the id of each JSON record"),
+        ("carnax-queue" = Option<String>, Header, description = "Store nothing unless this queue reads the topics of all records; percent-encoded; ignored below feature level 15"),
         ("idempotency-key" = Option<String>, Header, description = "Cannot be combined with a producer id")),
     request_body(description = "JSON, or record batches with a head (`docs/dev/formats.md`)", content(
         (schemas::AtomicAppendRequest = "application/json"), (schemas::RecordBatches = "application/vnd.carnax.append"))),
@@ -138,6 +139,11 @@ pub(crate) async fn append(
     if let Some(group) = records.group() {
         services.client.check_group_name(group).await?;
     }
+    if let Some(reader) = parameters::reader(&headers)?
+        && services.client.has_level(level::ENQUEUE).await?
+    {
+        records.require_reader(reader);
+    }
     let queue = records.queue().cloned();
     if queue.is_some() {
         services.client.check_queues().await?;
@@ -146,7 +152,7 @@ pub(crate) async fn append(
     let records = AppendRecords::Atomic(records);
     let token = caller.account().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
-    let appended = services.accept.append_readable(request, limit).await;
+    let appended = services.queues.append(&services.accept, request, limit).await;
     let (appended, topics) = appended.map_err(|problem| described(problem, queue.as_ref()))?;
     let header = timing.finish(&services, &caller, &topics, appended.budget_wait);
     let ids = placements.and_then(|placements| placements.ids(&appended, &topics));

@@ -65,7 +65,7 @@ pub(crate) fn read(
         }
         let stamp = key.map(|key| idempotency(key, caller, arrived)).transpose()?;
         return Ok(match once {
-            Some(once) => Deduplication::Once(once, stamp),
+            Some(once) => Deduplication::Once { once, idempotency: stamp, lost: Vec::new() },
             None => stamp.map_or(Deduplication::None, Deduplication::Key),
         });
     };
@@ -107,7 +107,7 @@ pub(crate) fn read(
 
 /// Adds the hash of the request. There is a hasher only with deduplication.
 pub(crate) fn with_hash(deduplication: Deduplication, mut hasher: Option<RequestHasher>) -> Deduplication {
-    if let (Deduplication::Once(once, _), Some(hasher)) = (&deduplication, &mut hasher) {
+    if let (Deduplication::Once { once, .. }, Some(hasher)) = (&deduplication, &mut hasher) {
         hasher.write(&once.digest.to_be_bytes());
     }
     let body_hash = hasher.map_or([0; 16], |hasher| hasher.finish());
@@ -115,8 +115,9 @@ pub(crate) fn with_hash(deduplication: Deduplication, mut hasher: Option<Request
         Deduplication::None => Deduplication::None,
         Deduplication::Producer(stamp) => Deduplication::Producer(ProducerStamp { body_hash, ..stamp }),
         Deduplication::Key(stamp) => Deduplication::Key(IdempotencyStamp { body_hash, ..stamp }),
-        Deduplication::Once(once, stamp) => {
-            Deduplication::Once(once, stamp.map(|stamp| IdempotencyStamp { body_hash, ..stamp }))
+        Deduplication::Once { once, idempotency, lost } => {
+            let idempotency = idempotency.map(|stamp| IdempotencyStamp { body_hash, ..stamp });
+            Deduplication::Once { once, idempotency, lost }
         }
     }
 }

@@ -90,65 +90,58 @@ impl Accept {
     ///
     /// Cancellation: the records may still be committed after the future is dropped.
     pub fn append(&self, request: AppendRequest) -> BoxFuture<'_, Result<(Appended, TopicsByName), Problem>> {
-        self.append_readable(request, None)
+        Box::pin(async move { self.append_readable(&request, None).await })
     }
 
     /// As [`append`](Self::append), and refuses records that do not fit into a response with this limit.
-    pub fn append_readable(
+    pub(crate) async fn append_readable(
         &self,
-        request: AppendRequest,
+        request: &AppendRequest,
         limit: Option<ResponseLimit>,
-    ) -> BoxFuture<'_, Result<(Appended, TopicsByName), Problem>> {
-        Box::pin(async move {
-            let started = tokio::time::Instant::now();
-            let _in_progress = self.context.in_progress.token();
-            // Older nodes would ignore the key.
-            if let Deduplication::Once(once, _) = request.deduplication {
-                let feature = if once.level() == OnceKey::LEVEL { "the parameter once" } else { "once_ms=0" };
-                Box::pin(self.context.client.check_level(once.level(), feature)).await?;
-            }
-            let names = request.topic_names();
-            let mut topics = self.resolve(&request, &names, false).await?;
-            let by_topic = request.bytes_by_topic();
-            let by_topic = by_topic.iter().filter_map(|(name, bytes)| Some((&**topics.get(*name)?, *bytes)));
-            self.context.quotas.charge_append(request.token.as_ref(), by_topic)?;
-            let mut fresh = false;
-            for _ in 0..ROUTINGS_MAX {
-                let now = self.context.now().await?;
-                let routed = self.route(&request, &topics, now).await.and_then(|content| {
-                    limit.map_or(Ok(()), |limit| readable::check(&content, limit)).map(|()| content)
-                });
-                let submitted = match routed {
-                    Ok(content) => self.submit_one(content, &request).await,
-                    Err(problem) => {
-                        match request.deduplication.stored_or(&self.context.client, problem).await {
-                            Err(problem) if fresh => return Err(problem),
-                            result => result,
-                        }
-                    }
-                };
-                let problem = match submitted {
-                    Ok(appended) => {
-                        self.context.metrics.observe_append(started.elapsed(), appended.budget_wait);
-                        return Ok((appended, topics));
-                    }
-                    Err(problem) if !may_be_stale_metadata(problem.code) => return Err(problem),
-                    Err(problem) => problem,
-                };
-                let refreshed = self.resolve(&request, &names, true).await?;
-                if refreshed == topics {
-                    // The state machine found no stored response, so an unchecked id mismatch is the actual error.
-                    request.check_ids(&topics)?;
-                    return Err(problem);
+    ) -> Result<(Appended, TopicsByName), Problem> {
+        let started = tokio::time::Instant::now();
+        let _in_progress = self.context.in_progress.token();
+        // Older nodes would ignore the key.
+        if let Deduplication::Once { once, .. } = request.deduplication {
+            let feature = if once.level() == OnceKey::LEVEL { "the parameter once" } else { "once_ms=0" };
+            Box::pin(self.context.client.check_level(once.level(), feature)).await?;
+        }
+        let names = request.topic_names();
+        let mut topics = self.resolve(request, &names, false).await?;
+        let by_topic = request.bytes_by_topic();
+        let by_topic = by_topic.iter().filter_map(|(name, bytes)| Some((&**topics.get(*name)?, *bytes)));
+        self.context.quotas.charge_append(request.token.as_ref(), by_topic)?;
+        let mut fresh = false;
+        for _ in 0..ROUTINGS_MAX {
+            let now = self.context.now().await?;
+            let routed = self.route(request, &topics, now).await.and_then(|content| {
+                limit.map_or(Ok(()), |limit| readable::check(&content, limit)).map(|()| content)
+            });
+            let submitted = match routed {
+                Ok(content) => self.submit_one(content, request).await,
+                Err(problem) => match request.deduplication.stored_or(&self.context.client, problem).await {
+                    Err(problem) if fresh => return Err(problem),
+                    result => result,
+                },
+            };
+            let problem = match submitted {
+                Ok(appended) => {
+                    self.context.metrics.observe_append(started.elapsed(), appended.budget_wait);
+                    return Ok((appended, topics));
                 }
-                topics = refreshed;
-                fresh = true;
+                Err(problem) if !may_be_stale_metadata(problem.code) => return Err(problem),
+                Err(problem) => problem,
+            };
+            let refreshed = self.resolve(request, &names, true).await?;
+            if refreshed == topics {
+                // The state machine found no stored response, so an unchecked id mismatch is the actual error.
+                request.check_ids(&topics)?;
+                return Err(problem);
             }
-            Err(Problem::new(
-                ErrorCode::StaleRouting,
-                "topic metadata changed repeatedly while routing records",
-            ))
-        })
+            topics = refreshed;
+            fresh = true;
+        }
+        Err(Problem::new(ErrorCode::StaleRouting, "topic metadata changed repeatedly while routing records"))
     }
 
     /// Looks up topic metadata, with the rules for values where they are needed. With `fresh`, the cache is not used.

@@ -27,7 +27,8 @@ const GROUP_OFFSET_COMMIT_BYTES: usize = 88;
 const TRANSACTION_COMMIT_BYTES: usize = 64;
 const SETTLEMENT_COMMIT_BYTES: usize = 80;
 const ACKNOWLEDGED_COMMIT_BYTES: usize = 88;
-const ORIGINAL_COMMIT_BYTES: usize = 72;
+const MESSAGE_ID_COMMIT_BYTES: usize = 72;
+const QUEUE_COMMIT_BYTES: usize = 8;
 const BLOCK_COMMIT_BYTES: usize = 320;
 const TIME_COMMIT_BYTES: usize = 44;
 /// Delivery times in the commit of a unit. Queues read the others from the log.
@@ -115,7 +116,8 @@ fn commit_bytes_without_slices(commit: &UnitCommit) -> usize {
         + producer
         + idempotency
         + commit.once.map_or(0, |_| ONCE_COMMIT_BYTES)
-        + ORIGINAL_COMMIT_BYTES * commit.originals.len()
+        + MESSAGE_ID_COMMIT_BYTES * (commit.originals.len() + commit.lost.len())
+        + commit.queue.as_ref().map_or(0, |queue| QUEUE_COMMIT_BYTES + queue.as_str().len())
         + batch
         + conditions
         + commit.copy.as_ref().map_or(0, |copy| COPY_COMMIT_BYTES * (1 + copy.batches.len()))
@@ -191,6 +193,8 @@ mod tests {
                 arrived: Some(Timestamp::from_millis(i64::MAX)),
             }),
             originals: vec![Some(carnax_core::id::MessageId::new(on, Offset::MAX)); count],
+            lost: vec![carnax_core::id::MessageId::new(on, Offset::MAX); count],
+            queue: Some("q".repeat(limits::GROUP_NAME_BYTES_MAX).parse().unwrap()),
             once: Some(OnceKey { digest: u128::MAX, keep_millis: u64::MAX }),
             batch: Some(BatchStamp {
                 producer: KafkaProducerId(i64::MAX),

@@ -23,7 +23,7 @@ use crate::fetch::memory::MemoryPermit;
 use crate::queue::read::{LeasedRead, damaged_until, read_leased};
 
 /// A page ends with the record that reaches this size.
-const BYTES_MAX: usize = 1024 * 1024;
+pub(super) const BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub struct Page {

@@ -27,15 +27,13 @@ pub(super) struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     /// # Errors
-    /// `invalid_value`, `forbidden`.
+    /// `forbidden`.
     pub(super) fn of(
         source: &GroupName,
         client: &'a MetadataClient,
         caller: &'a Caller,
     ) -> Result<Self, Problem> {
-        let queue = redrive_queue(source).ok_or_else(|| {
-            Problem::new(ErrorCode::InvalidValue, "queue name too long for the suffix .redrive")
-        })?;
+        let queue = redrive_queue(source);
         caller.check(Operation::Read, Resource::Group(queue.as_str()))?;
         Ok(Self { queue, client, caller })
     }

@@ -104,6 +104,7 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         }))
         .unary(timed_query(inner, answer::find_messages))
         .unary(timed_query(inner, answer::find_once_key))
+        .unary(timed_query(inner, answer::find_once_records))
         .unary(handler(inner, |inner, request: &carnax_rpc::ReturnLeases| {
             let commands = answer::returns(&inner.log().state, request);
             for command in commands {

@@ -25,11 +25,12 @@ pub use self::delivery::{
     dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, next_dead_letters, received,
     returns,
 };
-pub use self::messages::{find_messages, find_once_key, list_messages};
+pub use self::messages::{find_messages, find_once_key, find_once_records, list_messages};
 pub(super) use self::uncopied::uncopied;
 use super::page_limit;
 use super::wakeup::Announcement;
 use crate::State;
+use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
 use crate::log::topic::Topic;
 use crate::queue::{Extent, Position, Queue, partition_of};
@@ -231,6 +232,11 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
         queue: name.clone(),
         version: queue.version,
         topics: queue.topics.iter().map(topic).collect(),
+        // Clients rely on the check of their appends if they get one.
+        default_topic: queue
+            .default_topic(name)
+            .filter(|_| state.feature_level() >= Some(FeatureLevel::ENQUEUE))
+            .cloned(),
         start: queue.start,
         config: (*queue.entries).clone(),
         counts,

@@ -9,7 +9,7 @@ use carnax_core::problem::Problem;
 use carnax_rpc::{AppendedSlice, OnceKey, UnitCommit, UnitOutcome};
 
 use super::State;
-use super::unit::invalid;
+use super::unit::{at_most, invalid};
 use crate::budget::Budget;
 use crate::feature_level::FeatureLevel;
 use crate::limit_share::Holding;
@@ -33,8 +33,9 @@ impl State {
         if !OnceKey::KEEP_MILLIS.contains(&once.keep_millis) && once.keep_millis != OnceKey::WHILE_PENDING {
             return Err(invalid("once_ms out of range"));
         }
+        at_most("lost records of a unit", unit.lost.len(), OnceKey::LOST_RECORDS_MAX)?;
         let key = (topic, once.digest);
-        if let Some(first) = self.once_holder(at.level, at.time, key) {
+        if let Some(first) = self.once_holder(at.level, at.time, key, &unit.lost) {
             let slice =
                 AppendedSlice { topic, partition: first.partition, base_offset: first.offset, records: 1 };
             return Ok(Some(UnitOutcome::Duplicate { slices: vec![slice], append_time: first.append_time }));
@@ -61,7 +62,7 @@ impl State {
         };
         if at.level >= FeatureLevel::JOB_IDENTITY {
             let on = TopicPartition { topic: slice.topic, partition: slice.partition };
-            let has_queues = !self.groups.queues.with_jobs_of(&self.topics, on).is_empty();
+            let has_queues = !self.groups.queues.with_jobs_of(&self.topics, at.level, on).is_empty();
             let stage = if has_queues { Stage::Open } else { Stage::Unknown };
             first = job::tracked(first, at.time, stage, once.keep_millis);
         }

@@ -5,7 +5,7 @@
 //! 1. transactional id and producer epoch: fencing takes precedence over everything else
 //! 2. duplicate: a retry gets its first answer even if its topic was deleted (for Kafka, see `kafka_batch.rs`); a request
 //!    that is too old to decide this is refused
-//! 3. topic, routing, shape, bytes, mirror and `read.only`; the partition is in the open transaction
+//! 3. topic, routing, shape, bytes, mirror and `read.only`; the partition is in the open transaction; the named queue
 //! 4. once key: a repeat gets the first answer; sequence gap; room for the unit and its stored reply
 //! 5. conditions
 //! 6. group: member, ownership, committed offsets
@@ -127,6 +127,7 @@ impl State {
         if let Some(batch) = &batch {
             self.check_included(at, batch, unit.token.as_ref())?;
         }
+        self.groups.queues.check_reader(&self.topics, unit)?;
         if let Some(first) = self.check_once(at, unit)? {
             return Ok(Decision::Duplicate(first));
         }

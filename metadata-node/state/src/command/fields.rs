@@ -43,7 +43,7 @@ fields! {
     TableVersion { number, file }
     TakeDeadLetters { lease, max_messages, max_bytes }
     TopicRef { name, id }
-    UnitCommit { slices, routing, producer, idempotency, batch, conditions, group, transaction, settlement, token, scheduled, audit, copy, once, originals }
+    UnitCommit { slices, routing, producer, idempotency, batch, conditions, group, transaction, settlement, token, scheduled, audit, copy, once, originals, lost, queue }
     UnitExtension { segment, unit, transaction, settlement }
     UnitSettlement { queue, acknowledged }
     UnitSlice { topic, partition, bytes, records, max_timestamp }

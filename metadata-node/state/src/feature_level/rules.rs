@@ -143,4 +143,6 @@ impl FeatureLevel {
     pub(crate) const OVERDUE_RANGES: Self = Self::V0_6;
     /// A job keeps its id through a dead letter and a redrive, and its once key follows its fate.
     pub(crate) const JOB_IDENTITY: Self = Self::V0_6;
+    /// A unit can name the queue that must read it, and a queue keeps its default topic when others are added.
+    pub(crate) const ENQUEUE: Self = Self::V0_6;
 }

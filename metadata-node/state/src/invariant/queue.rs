@@ -75,6 +75,7 @@ fn positions_match_topics((state, queue): (&State, &Queue)) -> bool {
     };
     ids_match
         && queue.implicit.iter().all(|name| queue.topics.contains_key(name))
+        && queue.kept_default.iter().all(|name| queue.defines(name))
         && queue.positions.keys().eq(&partitions)
         && queue.positions.iter().all(|(on, position)| is_inside(*on, position.next))
 }

@@ -49,7 +49,7 @@ impl Queues {
                 && known.dead_letter_token == queue.dead_letter_token
                 && known.dead_letter_credential == queue.dead_letter_credential
         });
-        if is_same { Ok(QueueChange::default()) } else { self.replace(topics, &request.queue, queue) }
+        if is_same { Ok(QueueChange::default()) } else { self.redefine(edit, &request.queue, queue) }
     }
 
     pub(crate) fn declare(&mut self, edit: &Edit<'_>, request: &PutQueue) -> Result<QueueChange, Problem> {
@@ -67,7 +67,7 @@ impl Queues {
             && known.implicit == queue.implicit
             && known.dead_letter_token == queue.dead_letter_token
             && known.dead_letter_credential == queue.dead_letter_credential;
-        if is_same { Ok(QueueChange::default()) } else { self.replace(edit.topics, &request.queue, queue) }
+        if is_same { Ok(QueueChange::default()) } else { self.redefine(edit, &request.queue, queue) }
     }
 
     pub(crate) fn purge(
@@ -122,7 +122,7 @@ impl Queues {
                 }
             }
         }
-        self.replace(topics, &request.queue, queue)
+        self.redefine(edit, &request.queue, queue)
     }
 
     pub(crate) fn pause(&mut self, topics: &Topics, request: &PauseQueue) -> Result<QueueChange, Problem> {
@@ -212,6 +212,17 @@ impl Queues {
         self.insert(name, queue);
         self.raise_version(name);
         Ok(())
+    }
+
+    /// Stores a copy whose topics may have changed.
+    fn redefine(
+        &mut self,
+        edit: &Edit<'_>,
+        name: &GroupName,
+        mut queue: Queue,
+    ) -> Result<QueueChange, Problem> {
+        self.keep_default_topic(edit.at.level, name, &mut queue);
+        self.replace(edit.topics, name, queue)
     }
 
     fn replace(&mut self, topics: &Topics, name: &GroupName, queue: Queue) -> Result<QueueChange, Problem> {

@@ -11,6 +11,8 @@ use carnax_rpc::{AppendedSlice, MessageRange, MessageStatus, UnitSettlement, red
 use super::copies::Place;
 use super::extent::Extent;
 use super::{Ending, Queue, Queues, partition_of, range_of};
+use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::feature_level::FeatureLevel;
 use crate::log::topic::Topics;
 
 /// What has become of a job in a queue. The greatest value among its queues decides about its once key.
@@ -57,6 +59,11 @@ impl Queues {
     pub(crate) fn fate(&self, topics: &Topics, now: Timestamp, name: &GroupName, job: MessageId) -> Fate {
         let (place, status) = self.follow(topics, now, name, job);
         match status.unwrap_or(MessageStatus::Finished) {
+            MessageStatus::Dead | MessageStatus::DeadLettered
+                if deliberate_bugs::makes(DeliberateBug::DeadJobFreesKey) =>
+            {
+                Fate::GivenUp
+            }
             MessageStatus::Uncommitted
             | MessageStatus::Scheduled
             | MessageStatus::Waiting
@@ -70,10 +77,35 @@ impl Queues {
         }
     }
 
-    /// The fate of a job in each queue of its topic, including those that the topic was removed from.
-    pub(crate) fn fates(&self, topics: &Topics, now: Timestamp, job: MessageId) -> Vec<Fate> {
-        let names = self.with_jobs_of(topics, job.on);
-        names.iter().map(|name| self.fate(topics, now, name, job)).collect()
+    /// The fate of a job in each queue of its topic, including those that the topic was removed from. No worker will get it
+    /// where it waits in a `lost` record.
+    pub(crate) fn fates(
+        &self,
+        topics: &Topics,
+        now: Timestamp,
+        job: MessageId,
+        lost: &[MessageId],
+    ) -> Vec<Fate> {
+        let fate = |name| {
+            let is_lost = lost.iter().any(|id| self.waits_in(topics, now, name, job) == Some(*id));
+            if is_lost { Fate::GivenUp } else { self.fate(topics, now, name, job) }
+        };
+        self.with_jobs_of(topics, FeatureLevel::JOB_IDENTITY, job.on).iter().map(fate).collect()
+    }
+
+    /// The record that a queue has to read before a worker can get a job. A running job needs none.
+    pub(crate) fn waits_in(
+        &self,
+        topics: &Topics,
+        now: Timestamp,
+        name: &GroupName,
+        job: MessageId,
+    ) -> Option<MessageId> {
+        let (place, status) = self.follow(topics, now, name, job);
+        match status? {
+            MessageStatus::Scheduled | MessageStatus::Waiting | MessageStatus::Dead => Some(place.record),
+            _ => place.letter,
+        }
     }
 
     /// The parts of a range of the dead-letter topic that no redrive has finished, ascending.
@@ -83,7 +115,7 @@ impl Queues {
         name: &GroupName,
         range: MessageRange,
     ) -> impl Iterator<Item = MessageRange> {
-        let progress = redrive_queue(name).and_then(|name| self.by_name.get(&name));
+        let progress = self.by_name.get(&redrive_queue(name));
         let next = progress.and_then(|queue| queue.next(range.on)).unwrap_or(Offset::ZERO);
         let passed = MessageRange { to: range.to.min(next), ..range };
         let runs = progress.into_iter().flat_map(move |queue| {
@@ -166,7 +198,10 @@ impl Queue {
                     && (is_lettered || is_trimmed(topics, record))
             }
         };
-        if is_waiting && self.positions.contains_key(&copy.on) {
+        if is_waiting
+            && self.positions.contains_key(&copy.on)
+            && !deliberate_bugs::makes(DeliberateBug::RedriveLosesId)
+        {
             self.copies.add(copy, job, false);
         }
     }

@@ -51,7 +51,7 @@ impl Queues {
         at: Moment,
         partition: TopicPartition,
     ) -> Vec<(Offset, Duration)> {
-        let names = self.with_jobs_of(topics, partition);
+        let names = self.with_jobs_of(topics, at.level, partition);
         // A writer must not be able to suspend the retention of a topic without a queue.
         if names.is_empty() || at.level < FeatureLevel::QUEUES_HOLD_RECORDS {
             return Vec::new();

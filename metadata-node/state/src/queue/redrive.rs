@@ -4,6 +4,7 @@
 //! Design: `docs/dev/design/failed-jobs.md`.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,10 @@ use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
-use carnax_rpc::{ChangedMessages, ClaimMessages, MessageRange, QueueOrder, REDRIVE_SUFFIX, RedriveMessages};
+use carnax_rpc::{
+    ChangedMessages, ClaimMessages, MessageRange, QueueOrder, REDRIVE_SUFFIX, RedriveMessages, redrive_queue,
+    redriven_prefix,
+};
 
 use super::check::{at_most, check_range, invalid};
 use super::extent::Extent;
@@ -27,6 +31,8 @@ use crate::log::topic::Topics;
 
 /// Runs of a partition with `order=partition`; each command visits all of them.
 const ORDERED_RUNS_MAX: u64 = 2_500;
+/// Queues that are compared with a shortened name, because they have the same first 221 bytes or more.
+const SIMILAR_NAMES_MAX: usize = 100;
 
 impl Queues {
     /// `room` is the number of messages by which the runs may grow.
@@ -83,7 +89,18 @@ impl Queues {
     /// The queue whose redrives this one records.
     pub(super) fn redriven_queue(&self, name: &GroupName) -> Option<GroupName> {
         let source = name.as_str().strip_suffix(REDRIVE_SUFFIX)?;
-        self.by_name.get_key_value(source).map(|(source, _)| source.clone())
+        let shortened = || {
+            let prefix = redriven_prefix(name)?;
+            let names = self
+                .by_name
+                .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
+                .map(|(name, _)| name);
+            names
+                .take_while(|source| source.as_str().starts_with(prefix))
+                .take(SIMILAR_NAMES_MAX)
+                .find(|source| redrive_queue(source) == *name)
+        };
+        self.by_name.get_key_value(source).map(|(source, _)| source).or_else(shortened).cloned()
     }
 
     /// Checks a request, and returns a copy of its queue.

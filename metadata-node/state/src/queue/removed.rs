@@ -16,6 +16,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::bookmark::Bookmark;
 use super::{Ending, Queue, Queues, partition_of};
+use crate::feature_level::FeatureLevel;
 use crate::log::topic::Topics;
 
 /// The removed topics of a queue, with the times of their removal.
@@ -68,10 +69,19 @@ impl Queues {
     }
 
     /// The queues whose workers get the records of a partition, or will if its topic returns.
-    pub(crate) fn with_jobs_of(&self, topics: &Topics, on: TopicPartition) -> Vec<GroupName> {
+    pub(crate) fn with_jobs_of(
+        &self,
+        topics: &Topics,
+        level: FeatureLevel,
+        on: TopicPartition,
+    ) -> Vec<GroupName> {
         let names = self.of_partition(topics, on).unwrap_or_default();
         let names = names.into_iter().chain(self.removals.queues(on.topic));
-        names.filter(|name| !self.is_redrive_queue(name)).collect()
+        // Earlier versions do not recognize a shortened name.
+        let is_known = |name: &GroupName, source: GroupName| {
+            level >= FeatureLevel::JOB_IDENTITY || name.as_str().starts_with(source.as_str())
+        };
+        names.filter(|name| !self.redriven_queue(name).is_some_and(|source| is_known(name, source))).collect()
     }
 
     /// The first removed topic whose period is over, with its queue.

@@ -56,6 +56,8 @@ pub(super) struct QueueHead {
     dead_letter_credential: Option<bool>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     implicit: Vec<TopicName>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kept_default: Option<TopicName>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     deaths: Vec<MessageRange>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -120,6 +122,7 @@ pub(super) fn head(name: &GroupName, queue: &Queue) -> QueueHead {
         dead_letter_token: queue.dead_letter_token.clone(),
         dead_letter_credential: queue.dead_letter_credential,
         implicit: queue.implicit.iter().cloned().collect(),
+        kept_default: queue.kept_default.clone(),
         deaths: queue.deaths.to_vec(),
         sweep_cursor: queue.sweep.cursor,
         paused: queue.paused,
@@ -201,11 +204,13 @@ pub(super) fn add(state: &mut State, head: QueueHead) -> Checked {
     queue.dead_letter_token = head.dead_letter_token;
     queue.dead_letter_credential = head.dead_letter_credential;
     queue.implicit = head.implicit.into_iter().collect();
+    queue.kept_default = head.kept_default;
     queue.deaths = Arc::new(head.deaths);
     queue.sweep.cursor = head.sweep_cursor;
     for topic in &topics {
         queue.add_topic(&state.topics, state.log_time, topic);
     }
+    require(queue.kept_default.iter().all(|topic| queue.defines(topic)), "an unknown default topic")?;
     queues.insert(&name, queue);
     require(queues.partition_count() <= 2 * limits::QUEUE_PARTITIONS_MAX, "too many partitions in queues")
 }

@@ -58,7 +58,9 @@ impl IdentityModel {
         self.note_acknowledgements(change);
         let units = accepted_units(change);
         for (unit, slices) in &units {
+            check_reader(change, unit, slices)?;
             self.follow_copies(change, unit, slices);
+            self.forget_lost(change, unit, slices);
         }
         self.forget_trails(change);
         self.check_ids(change)?;
@@ -79,6 +81,24 @@ impl IdentityModel {
         let is_open = is_alone && !queues_of(change.before, job.on).is_empty();
         let holder = Holder { job, once, appended: change.now(), was_pending, is_done: false, is_open };
         self.holders.insert((job.on.topic, once.digest), holder);
+    }
+
+    /// A job can lose its key together with its record, unless it is running.
+    fn forget_lost(&mut self, change: &Change, unit: &UnitCommit, slices: &[AppendedSlice]) {
+        let Some(key) = unit.once.map(|once| (slices[0].topic, once.digest)) else { return };
+        let is_lost = |holder: &Holder| {
+            let is_running = |queue: &GroupName| {
+                [change.before, change.after]
+                    .iter()
+                    .all(|ledger| job_at(ledger, queue, holder.job) == Some(Job::Running))
+            };
+            !unit.lost.is_empty()
+                && !holder.is_done
+                && !queues_of(change.before, holder.job.on).iter().any(is_running)
+        };
+        if self.holders.get(&key).is_some_and(is_lost) {
+            self.holders.remove(&key);
+        }
     }
 
     fn note_acknowledgements(&mut self, change: &Change) {
@@ -234,6 +254,16 @@ impl Holder {
         let request = FindOnceKey { queue, topics, digest: self.once.digest };
         Some(answer::find_once_key(change.state, &request, change.now()).unwrap().job == Some(self.job))
     }
+}
+
+fn check_reader(change: &Change, unit: &UnitCommit, slices: &[AppendedSlice]) -> Checked {
+    let Some(name) = unit.queue.as_ref().filter(|_| change.accepted.len() == 1) else { return Ok(()) };
+    let is_read = |id: MessageId| {
+        change.after.queues.get(name).is_some_and(|jobs| jobs.partitions.contains_key(&id.on))
+    };
+    require(records_of(slices).all(is_read), "a job was stored where its queue does not read", || {
+        format!("{unit:?}")
+    })
 }
 
 /// The reply to a repeated commit has offsets that were assigned before.

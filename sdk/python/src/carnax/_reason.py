@@ -13,6 +13,7 @@ class Reason(StrEnum):
     AUDIT_LOG_PROTECTED = "audit_log_protected"
     REGISTRY_FOLLOWS_MIRROR = "registry_follows_mirror"
     FOREIGN_MESSAGE = "foreign_message"
+    TOPIC_NOT_IN_QUEUE = "topic_not_in_queue"
     UNKNOWN_MESSAGE = "unknown_message"
     DELETION_PROTECTED = "deletion_protected"
     CONFIG_FOLLOWS_MIRROR = "config_follows_mirror"

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{QueuePartitionResponse, QueueResponse};
 use carnax_core::problem::Problem;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
@@ -17,6 +18,10 @@ use utoipa::ToSchema;
 pub(crate) struct QueueDetails {
     #[serde(flatten)]
     queue: QueueResponse,
+    /// The topic for new jobs. It stays the same until it is removed from the queue. Absent below feature level 15.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    default_topic: Option<TopicName>,
     pub(super) counts: MessageCounts,
     status: QueueStatus,
     /// Whether deliveries are stopped.
@@ -146,6 +151,7 @@ fn response(
     };
     Ok(QueueDetails {
         queue,
+        default_topic: description.default_topic,
         counts: MessageCounts {
             waiting: backlog,
             scheduled,

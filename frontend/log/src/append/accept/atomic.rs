@@ -42,6 +42,7 @@ pub struct AtomicAppend {
     settlement: Option<UnitSettlement>,
     with_ids: bool,
     originals: Vec<Option<MessageId>>,
+    reader: Option<GroupName>,
 }
 
 #[derive(Debug)]
@@ -122,7 +123,15 @@ impl AtomicAppend {
         }
         check_conditions(&conditions)?;
         group.as_ref().map_or(Ok(()), check_group)?;
-        Ok(Self { records, conditions, group, settlement: None, with_ids: false, originals: Vec::new() })
+        Ok(Self {
+            records,
+            conditions,
+            group,
+            settlement: None,
+            with_ids: false,
+            originals: Vec::new(),
+            reader: None,
+        })
     }
 
     /// The same append, which also acknowledges messages of a queue.
@@ -134,6 +143,11 @@ impl AtomicAppend {
     /// record; it must be empty below feature level 15.
     pub fn copying(self, originals: Vec<Option<MessageId>>) -> Self {
         Self { with_ids: !originals.is_empty(), originals, ..self }
+    }
+
+    /// Lets the append fail unless a queue reads all its topics. Feature level 15.
+    pub fn require_reader(&mut self, queue: GroupName) {
+        self.reader = Some(queue);
     }
 
     /// Prepares for a response with the id of each record. `None` for batches, whose client knows their partitions.
@@ -264,6 +278,7 @@ impl AtomicAppend {
             group: self.route_group(topics)?,
             settlement: self.settlement.clone(),
             originals: in_order_of_slices(&placed, &self.originals),
+            queue: self.reader.clone(),
             ..deduplication.commit()
         };
         let with_quorum: BTreeSet<TopicId> =

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::id::MessageId;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_rpc::{FindAppend, IdempotencyStamp, OnceKey, ProducerStamp, UnitCommit, UnitOutcome};
@@ -17,7 +18,12 @@ pub enum Deduplication {
     Producer(ProducerStamp),
     Key(IdempotencyStamp),
     /// By a once key, which also recognizes other requests, and perhaps by an idempotency key.
-    Once(OnceKey, Option<IdempotencyStamp>),
+    Once {
+        once: OnceKey,
+        idempotency: Option<IdempotencyStamp>,
+        /// As in [`UnitCommit`].
+        lost: Vec<MessageId>,
+    },
 }
 
 impl Deduplication {
@@ -44,8 +50,8 @@ impl Deduplication {
             Self::None => UnitCommit::default(),
             Self::Producer(stamp) => UnitCommit { producer: Some(stamp), ..UnitCommit::default() },
             Self::Key(stamp) => UnitCommit { idempotency: Some(stamp), ..UnitCommit::default() },
-            Self::Once(once, idempotency) => {
-                UnitCommit { once: Some(once), idempotency, ..UnitCommit::default() }
+            Self::Once { once, idempotency, lost } => {
+                UnitCommit { once: Some(once), idempotency, lost, ..UnitCommit::default() }
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Lists the messages of a queue by their state, and finds them by their ids and once keys.
 
+use std::collections::BTreeSet;
+
 use carnax_core::id::{MessageId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::GroupName;
@@ -8,8 +10,9 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{
-    FindMessages, FindOnceKey, FoundMessage, ListMessages, ListedRange, MessageHistory, MessagePage,
-    MessageRange, MessageSelection, MessageState, MessageStatus, MessagesFound, OnceKeyFound, refused_id,
+    FindMessages, FindOnceKey, FindOnceRecords, FoundMessage, ListMessages, ListedRange, MessageHistory,
+    MessagePage, MessageRange, MessageSelection, MessageState, MessageStatus, MessagesFound, OnceKey,
+    OnceKeyFound, OnceRecordsFound, refused_id,
 };
 
 use super::delivery::Planner;
@@ -102,10 +105,41 @@ pub fn find_once_key(state: &State, request: &FindOnceKey, now: Timestamp) -> Re
     let topics = queues.get(&request.queue)?.topics.iter().filter(|(name, _)| request.topics.contains(name));
     let jobs = topics.filter_map(|(_, topic)| {
         let topic = (*topic)?;
-        Some(state.once_holder(level, now, (topic, request.digest))?.id(topic))
+        Some(state.once_holder(level, now, (topic, request.digest), &[])?.id(topic))
     });
     let job = jobs.min_by_key(|job| queues.fate(&state.topics, now, &request.queue, *job) != Fate::Pending);
     Ok(OnceKeyFound { job })
+}
+
+/// Finds the records without which a once key would be free at a log time.
+///
+/// # Errors
+/// None.
+pub fn find_once_records(
+    state: &State,
+    request: &FindOnceRecords,
+    now: Timestamp,
+) -> Result<OnceRecordsFound, Problem> {
+    let (queues, level) = (&state.groups.queues, state.feature_level().unwrap_or(FeatureLevel::CURRENT));
+    let holder = |lost: &[MessageId]| state.once_holder(level, now, (request.topic, request.digest), lost);
+    let Some(job) = holder(&[]).map(|first| first.id(request.topic)) else {
+        return Ok(OnceRecordsFound { records: Vec::new() });
+    };
+
+    let names = queues.with_jobs_of(&state.topics, level, job.on);
+    let records: BTreeSet<_> =
+        names.iter().filter_map(|name| queues.waits_in(&state.topics, now, name, job)).collect();
+    let readable =
+        records.into_iter().filter(|id| find_record(state, *id).is_some_and(|found| found.is_readable));
+    let mut records: Vec<_> = readable.take(OnceKey::LOST_RECORDS_MAX).collect();
+    if holder(&records).is_some() {
+        records.clear();
+    }
+
+    let mut planner = Planner { state, inline_bytes: 0 };
+    Ok(OnceRecordsFound {
+        records: records.into_iter().filter_map(|id| planner.plan(range_of(id))).collect(),
+    })
 }
 
 fn find_letter(state: &State, queue: &GroupName, id: MessageId) -> Result<FoundMessage, Problem> {

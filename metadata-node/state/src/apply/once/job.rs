@@ -24,12 +24,13 @@ use crate::state::State;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1_000;
 
 impl State {
-    /// The record that holds a key; `None` if the key is free.
+    /// The record that holds a key; `None` if the key is free. A job that waits in a `lost` record counts as given up.
     pub(crate) fn once_holder(
         &self,
         level: FeatureLevel,
         now: Timestamp,
         key: TopicKey,
+        lost: &[MessageId],
     ) -> Option<&FirstRecord> {
         let first = self.once.get(key)?;
         let (queues, id) = (&self.groups.queues, first.id(key.0));
@@ -41,7 +42,7 @@ impl State {
         let fate = match self.topics.get(key.0) {
             // The job continues if the topic returns.
             Some(topic) if topic.deletion.is_some() && stage == Stage::Open => Fate::Pending,
-            _ => queues.fates(&self.topics, now, id).into_iter().max().unwrap_or(Fate::Untracked),
+            _ => queues.fates(&self.topics, now, id, lost).into_iter().max().unwrap_or(Fate::Untracked),
         };
         let is_held = match (stage, fate) {
             (_, Fate::Pending) => true,
@@ -102,7 +103,7 @@ impl State {
     ) -> Vec<TopicKey> {
         let is_open = |key: &TopicKey| {
             let id = self.once.get(*key).expect("the index has only existing keys").id(key.0);
-            let fates = self.groups.queues.fates(&self.topics, at.time, id);
+            let fates = self.groups.queues.fates(&self.topics, at.time, id, &[]);
             fates.contains(&Fate::Pending) && !fates.contains(&Fate::Done)
         };
         self.once_keys_in(at, queue, ranges).take(Budget::of(at.level).left()).filter(is_open).collect()
@@ -150,7 +151,7 @@ impl State {
         let Some(first) = self.once.get(key).copied().map(change) else { return };
         let (stage, keep_millis) = progress(&first);
         self.once.insert(key, tracked(first, self.log_time, stage, keep_millis));
-        if self.once_holder(level, self.log_time, key).is_none() {
+        if self.once_holder(level, self.log_time, key, &[]).is_none() {
             self.once.remove(key);
             self.shares.changed.insert(Holding::OnceKeys(key.0));
         }

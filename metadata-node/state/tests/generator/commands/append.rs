@@ -85,6 +85,10 @@ fn unit(draw: &Draw) -> Option<UnitCommit> {
     if draw.level >= FeatureLevel::V0_5 && draw.uses(Feature::Queues, 30) {
         unit.slices[0].records = 1;
         unit.once = Some(once_key(draw));
+        if draw.level >= FeatureLevel::V0_6 {
+            unit.queue = draw.maybe(20, || draw.queue_name());
+            unit.lost.extend(draw.maybe(20, || MessageId::new(on, draw.offset(records))));
+        }
     }
     if draw.level >= FeatureLevel::V0_4 && draw.uses(Feature::Schedules, 45) {
         unit.scheduled.push((on, scheduled(draw, unit.slices[0].records)));

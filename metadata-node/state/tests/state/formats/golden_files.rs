@@ -174,6 +174,12 @@ fn later_examples() -> Vec<Example> {
         example("-once", crate::once_keys::golden().0, crate::once_keys::golden().1, &["once_keys"]),
         example("-identity", queues::identity::golden().0, queues::identity::golden().1, &["queue_copies"]),
         example(
+            "-enqueue",
+            queues::identity::enqueue::golden().0,
+            queues::identity::enqueue::golden().1,
+            &["kept_default"],
+        ),
+        example(
             "-interruptions",
             interruptions::golden().0,
             interruptions::golden().1,

@@ -1,5 +1,7 @@
 //! Goal: a job keeps its id and its once key while it is pending, wherever it goes, and frees the key when it is given up.
 
+pub(crate) mod enqueue;
+
 use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, answer, due};
