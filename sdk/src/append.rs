@@ -72,6 +72,8 @@ pub struct AtomicAppend {
     idempotency: Idempotency,
     once: Option<String>,
     once_for: Option<Duration>,
+    /// The queue that must read the records.
+    reader: Option<String>,
     compression: Compression,
     /// The error of the first invalid argument, which `send` returns.
     invalid: Option<RequestError>,
@@ -103,6 +105,7 @@ impl Client {
             idempotency: Idempotency::RandomKey,
             once: None,
             once_for: None,
+            reader: None,
             compression: Compression::None,
             invalid: None,
         }
@@ -252,6 +255,12 @@ impl AtomicAppend {
     /// It always lasts while its job is pending, and ends if the job is given up. With zero, it ends with the job.
     pub fn once_for(mut self, duration: Duration) -> Self {
         self.once_for = Some(duration);
+        self
+    }
+
+    /// Lets the append fail unless a queue reads its topics. Clusters below feature level 15 ignore this.
+    pub(crate) fn read_by(mut self, queue: &str) -> Self {
+        self.reader = Some(queue.to_owned());
         self
     }
 

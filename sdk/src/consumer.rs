@@ -124,7 +124,7 @@ impl Consumer {
             Start::Offset(offset) => offset,
             start => fetcher.resolve(start).await?,
         };
-        self.reader.restart(id, offset);
+        self.reader.seek(id, offset, start == Start::Earliest);
         Ok(())
     }
 

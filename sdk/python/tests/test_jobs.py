@@ -66,16 +66,42 @@ class JobTest(DevCase):
         self.assertEqual(len(queue.redrive([later]).skipped), 1)
         self.assertRaises(ValueError, queue.enqueue, 1, 1, deliver_at=1)
 
-        other = self.carnax.queue("two-topics")
-        other.declare(["alone"])
-        with unittest.mock.patch("carnax._enqueue.TOPIC_CACHE_SECONDS", 0):
-            other.enqueue(1)
-            other.declare([self.name])
-            other.declare()
-            self.assertEqual(other.enqueue(2).id[:26], later.id[:26])
-        with Carnax(self.carnax._inner._transport.endpoint) as new_client:
-            self.assertRaisesRegex(ValueError, "has 2 topics", new_client.queue("two-topics").enqueue, 1)
-        self.assertEqual(other.job(other.enqueue(1, topic=self.name)).state, "waiting")
+    def test_a_job_goes_to_a_topic_that_its_queue_reads(self) -> None:
+        first, second, queue = self.name, "a-second", self.carnax.queue("two töpics %")
+        self.carnax.topic(second).declare()
+        queue.create([first])
+        queue.enqueue(1)
+        queue.declare([second])
+        with Carnax(self.endpoint) as new_client:
+            new_client.queue("two töpics %").enqueue(2)
+        self.assertEqual([(job.topic, job.value) for job in queue.messages("waiting")], [(first, 1), (first, 2)])
+        queue.create([second])
+        self.assertEqual(queue.job(queue.enqueue(3)).state, "waiting")
+        self.assertRaisesRegex(CarnaxError, "does not read topic", queue.enqueue, 4, topic=first)
+        self.assertEqual([[record.value for record in self.carnax.topic(name).read()] for name in (first, second)], [[1, 2], [3]])
+        httpx.delete(f"{self.endpoint}/v1/queues/two töpics %25").raise_for_status()
+        self.assertRaisesRegex(CarnaxError, "queue_not_found", queue.enqueue, 5)
+        queue.create([first, second])
+        self.assertRaisesRegex(ValueError, "has 2 topics", queue.enqueue, 6)
+        self.assertEqual(queue.job(queue.enqueue(7, topic=first)).state, "waiting")
+
+    def test_a_read_from_earliest_follows_retention_until_its_first_response(self) -> None:
+        def trim(offset: int) -> None:
+            httpx.delete(f"{self.endpoint}/v1/topics/{self.name}/partitions/0/records?before={offset}").raise_for_status()
+
+        async def trim_first(transport: BlockingTransport, request: httpx.Request) -> httpx.Response:
+            if request.url.path == "/v1/fetch" and offsets:
+                trim(offsets.pop(0))
+            return await exchange(transport, request)
+
+        self.topic.append(Record(number) for number in range(4))
+        exchange, offsets = BlockingTransport.exchange, [1, 2]
+        with unittest.mock.patch.object(BlockingTransport, "exchange", trim_first):
+            records = self.topic.read(follow=True)
+            self.assertEqual([next(records).value, next(records).value], [2, 3])
+        self.topic.append(Record(number) for number in range(2))
+        trim(5)
+        self.assertRaisesRegex(CarnaxError, "offset_below_log_start", next, records)
 
     def test_a_lost_response_to_a_receive_uses_no_attempt(self) -> None:
         self.queue.create([self.name], {"deliveries.max": 1})

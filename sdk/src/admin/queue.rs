@@ -22,6 +22,9 @@ pub struct QueueDetails {
     /// Its settings, positions and other numbers.
     #[serde(flatten)]
     pub queue: QueueResponse,
+    /// The topic to which [`enqueue`](crate::Queue::enqueue) adds jobs, if there is one; absent below feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_topic: Option<String>,
     /// Whether deliveries are [paused](Admin::pause_queue).
     #[serde(default)]
     pub paused: bool,

@@ -239,6 +239,10 @@ impl AtomicAppend {
         for (separator, parameter) in ['?', '&'].into_iter().zip(once.chain(once_ms)) {
             request.path = format!("{}{separator}{parameter}", request.path);
         }
+        if let Some(queue) = &self.reader {
+            request =
+                request.header(HeaderName::from_static("carnax-queue"), header_value(percent_encoded(queue)));
+        }
         if !matches!(self.idempotency, Idempotency::GroupOffsets) {
             request = request.header(HeaderName::from_static(header::IDEMPOTENCY_KEY), header_value(key));
         }

@@ -138,13 +138,19 @@ impl ConsumerBuilder {
             wait: self.wait,
             reset: self.reset,
             stops_at_outage: self.stops_at_outage,
+            earliest: None,
         };
         let fetchers: Vec<_> = partitions.into_iter().map(fetcher).collect();
         let offsets = self.start_offsets(&topic, &fetchers).await?;
         for (fetcher, offset) in fetchers.into_iter().zip(offsets) {
-            reader.insert(fetcher, offset);
+            let earliest = (self.start_in(fetcher.source.id.partition) == Start::Earliest).then_some(offset);
+            reader.insert(Fetcher { earliest, ..fetcher }, offset);
         }
         Ok(Consumer { topic_id: topic.topic_id, reader })
+    }
+
+    fn start_in(&self, partition: PartitionIndex) -> Start {
+        self.partition_starts.get(&partition).copied().unwrap_or(self.start)
     }
 
     async fn start_offsets(
@@ -156,7 +162,7 @@ impl ConsumerBuilder {
             let fetcher = fetcher.clone();
             async move {
                 let partition = fetcher.source.id.partition;
-                let start = self.partition_starts.get(&partition).copied().unwrap_or(self.start);
+                let start = self.start_in(partition);
                 let mut all = topic.partition_offsets.iter().map(|details| &details.bounds);
                 let bounds = all.find(|bounds| bounds.partition == partition);
                 let known = bounds.and_then(|bounds| match start {

@@ -28,13 +28,15 @@ pub(crate) struct Fetcher {
     pub(crate) wait: Duration,
     pub(crate) reset: OffsetReset,
     pub(crate) stops_at_outage: bool,
+    /// The start position, if it stands for the earliest record. It follows retention until the first response.
+    pub(crate) earliest: Option<Offset>,
 }
 
 impl Fetcher {
     /// Fetches until the partition fails or the receiver is dropped. Prefetches one chunk while another one is being
     /// read.
     pub(super) async fn run(
-        self,
+        mut self,
         mut position: Offset,
         generation: u64,
         high_watermark: Arc<AtomicU64>,
@@ -82,7 +84,7 @@ impl Fetcher {
     }
 
     /// Fetches at `position`. If it is out of range, resets it as configured.
-    async fn fetch(&self, position: &mut Offset) -> Result<FetchResponse, RequestError> {
+    async fn fetch(&mut self, position: &mut Offset) -> Result<FetchResponse, RequestError> {
         let Source { topic, id } = &self.source;
         let mut request = FetchRequest {
             partition: id.partition,
@@ -91,7 +93,18 @@ impl Fetcher {
             wait: self.wait,
             topic_id: Some(id.topic),
         };
-        let result = self.client.raw().fetch(topic.as_str(), &request).await;
+        let mut result = self.client.raw().fetch(topic.as_str(), &request).await;
+        while self.earliest == Some(*position)
+            && let Some(log_start) =
+                result.as_ref().err().and_then(log_start_in).filter(|start| *start > *position)
+        {
+            (self.earliest, *position, request.offset) = (Some(log_start), log_start, log_start);
+            result = self.client.raw().fetch(topic.as_str(), &request).await;
+        }
+        if result.is_ok() {
+            self.earliest = None;
+        }
+
         let out_of_range = result.as_ref().is_err_and(|error| {
             error.is(ErrorCode::OffsetBelowLogStart) || error.is(ErrorCode::OffsetAboveHighWatermark)
         });
@@ -121,4 +134,8 @@ impl Fetcher {
             },
         }
     }
+}
+
+fn log_start_in(error: &RequestError) -> Option<Offset> {
+    error.problem().filter(|_| error.is(ErrorCode::OffsetBelowLogStart))?.facts.log_start_offset
 }

@@ -158,6 +158,14 @@ impl Reader {
         self.restart(id, position);
     }
 
+    /// As [`restart`](Self::restart), at a position that can stand for the earliest record.
+    pub(crate) fn seek(&mut self, id: TopicPartition, position: Offset, is_earliest: bool) {
+        if let Some(state) = self.partitions.get_mut(&id) {
+            state.fetcher.earliest = is_earliest.then_some(position);
+        }
+        self.restart(id, position);
+    }
+
     /// Continues at `position` and discards prefetched records. A paused partition stays paused.
     pub(crate) fn restart(&mut self, id: TopicPartition, position: Offset) {
         self.stop(id);

@@ -318,6 +318,7 @@ impl GroupConsumer {
 
     pub(super) fn fetcher(&self, id: TopicPartition, topic: TopicName) -> Fetcher {
         Fetcher {
+            earliest: None,
             client: self.member.client.clone(),
             source: Source { topic, id },
             fetch_bytes: self.reader.fetch_bytes(),

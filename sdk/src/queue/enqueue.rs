@@ -4,10 +4,12 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::id::MessageId;
 use serde::Serialize;
 
 use super::requests::Queue;
+use crate::admin::QueueDetails;
 use crate::error::RequestError;
 use crate::record::Record;
 
@@ -50,22 +52,24 @@ impl Queue {
         Enqueue { queue: self.clone(), record, once: None, once_for: None, topic: None }
     }
 
-    /// The only topic of the queue, or else the one with its name, or else the one that the client has used so far.
     async fn default_topic(&self) -> Result<String, RequestError> {
-        let (former, is_recent) = self.client.queue_topics().get(&self.name).unwrap_or_default();
-        if is_recent {
+        let (former, is_current) = self.client.queue_topics().get(&self.name).unwrap_or_default();
+        if is_current {
             return Ok(former);
         }
-        let topics = self.client.admin().queue_details(&self.name).await?.queue.topics;
-        let named = |name: &str| topics.iter().find(|topic| topic.as_str() == name || topics.len() == 1);
-        let Some(topic) = named(&self.name).or_else(|| named(&former)) else {
-            let (name, count) = (&self.name, topics.len());
+        let QueueDetails { queue, default_topic, .. } = self.client.admin().queue_details(&self.name).await?;
+        // Below feature level 15, a cluster names no default, and does not check the queue of an append.
+        let topics = || queue.topics.iter().map(|topic| topic.as_str());
+        let named = |name: &str| topics().find(|topic| *topic == name || queue.topics.len() == 1);
+        let Some(topic) = default_topic.as_deref().or_else(|| named(&self.name)).or_else(|| named(&former))
+        else {
+            let (name, count) = (&self.name, queue.topics.len());
             return Err(RequestError::invalid(format!(
                 "queue {name} has {count} topics: choose one with `topic`"
             )));
         };
-        self.client.queue_topics().insert(&self.name, topic.as_str());
-        Ok(topic.to_string())
+        self.client.queue_topics().insert(&self.name, topic, default_topic.is_some());
+        Ok(topic.to_owned())
     }
 }
 
@@ -96,7 +100,7 @@ impl Enqueue {
         Self { once_for: Some(duration), ..self }
     }
 
-    /// Sets its topic (default: the only topic of the queue, or else the one with its name).
+    /// Sets its topic (default: the only topic of the queue, or else the one with its name; added topics do not change it).
     pub fn topic(self, topic: impl Into<String>) -> Self {
         Self { topic: Some(topic.into()), ..self }
     }
@@ -104,15 +108,28 @@ impl Enqueue {
     /// Stores the job, and only once although the request is repeated. If the future is dropped, it may still be stored.
     ///
     /// # Errors
-    /// `queue_not_found`; `Invalid` if the value is not JSON or the topic is ambiguous; those of an
-    /// [append](crate::append::AtomicAppend::send).
+    /// `queue_not_found`; `topic_not_found` if the queue does not read the topic; `Invalid` if the value is not JSON or the
+    /// queue has no default topic; those of an [append](crate::append::AtomicAppend::send).
     pub async fn send(self) -> Result<Enqueued, RequestError> {
-        let record = self.record?;
-        let topic = match self.topic {
-            Some(topic) => topic,
-            None => self.queue.default_topic().await?,
-        };
-        let mut append = self.queue.client.append().to(topic, record);
+        let (queue, record) = (&self.queue, self.record.clone()?);
+        if let Some(topic) = &self.topic {
+            return self.append(topic, record).await;
+        }
+        match self.append(&queue.default_topic().await?, record.clone()).await {
+            Err(error) if error.is(ErrorCode::TopicNotFound) => {
+                queue.client.queue_topics().remove(&queue.name);
+                // After an attempt that may have been stored, another topic could get the job a second time.
+                if error.side_effects() == SideEffects::Possible {
+                    return Err(error);
+                }
+                self.append(&queue.default_topic().await?, record).await
+            }
+            result => result,
+        }
+    }
+
+    async fn append(&self, topic: &str, record: Record) -> Result<Enqueued, RequestError> {
+        let mut append = self.queue.client.append().to(topic, record).read_by(&self.queue.name);
         if let Some(key) = &self.once {
             append = append.once(key);
         }

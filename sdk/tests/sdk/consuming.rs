@@ -166,6 +166,20 @@ async fn an_offset_out_of_range_is_an_error_or_a_reset() {
 }
 
 #[tokio::test]
+async fn the_earliest_position_follows_retention_until_the_first_response() {
+    let (log, server) = filled(1, 30).await;
+    let mut consumer = client(&server).consumer("t").build().await.unwrap();
+    // The runtime has one thread, so no fetch has started yet.
+    log.change(|state| state.partitions[0].log_start = 10);
+    assert_eq!(offsets(&read(&mut consumer, 2).await.unwrap()), [10, 11]);
+    consumer.seek(PartitionIndex(0), Start::Earliest).await.unwrap();
+    log.change(|state| state.partitions[0].log_start = 20);
+    assert_eq!(offsets(&read(&mut consumer, 2).await.unwrap()), [20, 21]);
+    consumer.seek(PartitionIndex(0), Start::Offset(Offset(10))).await.unwrap();
+    assert!(in_time(consumer.next()).await.unwrap().is_err());
+}
+
+#[tokio::test]
 async fn a_recreated_topic_is_an_error() {
     let (log, server) = filled(1, 10).await;
     let mut consumer = client(&server).consumer("t").build().await.unwrap();

@@ -187,3 +187,29 @@ async fn the_server_accepts_typed_acls_and_returns_them_unchanged() {
     assert!(deny.is_deny() && deny.is_prefixed());
     assert_eq!((&explained[0].acl, &explained[1].acl), (&Some(deny), &None));
 }
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn a_job_goes_to_a_topic_that_its_queue_reads() {
+    const NAME: &str = "two töpics %";
+    let dev = Dev::start();
+    let (client, admin) = (dev.client(), dev.client().admin());
+    let first = admin.create_topic("first", 1, &[]).await.unwrap().topic_id;
+    let second = admin.create_topic("a-second", 1, &[]).await.unwrap().topic_id;
+    let define =
+        async |topics: &[&str]| admin.put_queue(NAME, &PutQueue::new(topics.to_vec())).await.unwrap();
+    let enqueue =
+        async |client: &Client| client.queue(NAME).enqueue(&1).send().await.map(|job| job.id.on.topic);
+
+    define(&["first"]).await;
+    assert_eq!(enqueue(&client).await.unwrap(), first);
+    define(&["first", "a-second"]).await;
+    assert_eq!(enqueue(&dev.client()).await.unwrap(), first);
+    define(&["a-second"]).await;
+    assert_eq!(enqueue(&client).await.unwrap(), second);
+    assert!(
+        client.queue(NAME).enqueue(&1).topic("first").send().await.unwrap_err().is(ErrorCode::TopicNotFound)
+    );
+    admin.delete_queue(NAME).await.unwrap();
+    assert!(enqueue(&client).await.unwrap_err().is(ErrorCode::QueueNotFound));
+}

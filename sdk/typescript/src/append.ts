@@ -90,11 +90,16 @@ export async function appendToTopic(
   return withIds({ duplicate, results: results.map(appendedPartition) }, ids);
 }
 
-/** Appends records to any topics. */
+/**
+ * Appends records to any topics.
+ *
+ * @param queue The queue that must read them.
+ */
 export async function appendAtomically(
   transport: Transport,
   records: readonly InTopic<NewRecord<unknown>>[],
   options: AtomicOptions,
+  queue?: string,
 ): Promise<AppendResult<InTopic<AppendedPartition>> & JobIds> {
   const { conditions, ack } = checked(options);
   const encoded = records.map(record => withTopic(record.topic, encodeRecord(record, 'json')));
@@ -102,7 +107,7 @@ export async function appendAtomically(
   const body = atomicBody(encoded, conditions, ack);
   const { duplicate, results, ids } = await send(
     transport,
-    { path: '/append', body, scope: '', destinations },
+    { path: '/append', body, scope: '', destinations, queue },
     options,
   );
   const inTopics = results.map(result => ({ topic: result.topic ?? '', ...appendedPartition(result) }));
@@ -115,6 +120,7 @@ interface Append {
   /** The topic, if there is only one. The cluster has one set of keys for each access token, but an event may be stored in several topics. */
   scope: string;
   destinations: readonly Destination[] | undefined;
+  queue?: string | undefined;
 }
 
 interface ApiResult extends AppendResult<ApiAppended> {
@@ -154,7 +160,7 @@ function checked<C>(options: AppendOptions<C>): { conditions: readonly C[]; ack:
 
 async function send(
   transport: Transport,
-  { path, body, scope, destinations }: Append,
+  { path, body, scope, destinations, queue }: Append,
   options: AppendOptions<unknown>,
 ): Promise<ApiResult> {
   const { idempotencyKey, once, ack = [], conditions = [], signal } = options;
@@ -164,7 +170,10 @@ async function send(
   // Otherwise, the offsets in the results suffice.
   const needsIds =
     destinations && destinations.length > 1 && destinations.some(({ partition }) => partition === undefined);
-  const headers = needsIds ? { 'carnax-ids': 'true' } : {};
+  const headers = {
+    ...(needsIds && { 'carnax-ids': 'true' }),
+    ...(queue !== undefined && { 'carnax-queue': encodeURIComponent(queue) }),
+  };
   const request = {
     method: 'POST',
     path: `${path}?encoding=json${onceQuery(options)}`,

@@ -75,6 +75,8 @@ export async function* readTopic<T>(
     const position = { topic, topicId: place.topicId, partition: selected ?? 0, offset: from.offset };
     await fetchPartitions(transport, [position], { recordsMax: 1, signal });
   }
+  // The partitions that start at their earliest record, until their first response.
+  const unread = new Set(isFromStart ? place.offsets.keys() : []);
   let refreshed = Date.now();
   for (;;) {
     const positions = openPositions(topic, place, ends).filter(
@@ -87,7 +89,12 @@ export async function* readTopic<T>(
     for (let first = 0; first < positions.length; first += FETCH_PARTITIONS_MAX) {
       const some = positions.slice(first, first + FETCH_PARTITIONS_MAX);
       const request = { waitMs, recordsMax: REQUEST_RECORDS_MAX, encoding: encodingOf(format), signal };
-      const fetched = await call(() => fetchRecords(transport, some, key, request));
+      const fetched = await call(() => fetchRecords(transport, some, key, request)).catch(async (error: unknown) => {
+        const isTrimmed = error instanceof CarnaxError && error.code === 'offset_below_log_start' && unread.size > 0;
+        if (!isTrimmed || !(await call(() => moveToLogStart(transport, topic, place, unread, signal)))) throw error;
+      });
+      if (!fetched) break;
+      for (const { partition } of some) unread.delete(partition);
       for (const { partition, records, next_offset } of fetched) {
         const end = ends?.[partition] ?? Infinity;
         const cursorAt = cursors(place, partition);
@@ -171,6 +178,20 @@ async function addPartitions(
     throw new CarnaxError(message, { code: 'topic_recreated', facts: { expected: place.topicId, actual: topicId } });
   }
   place.offsets.push(...offsets.slice(place.offsets.length));
+}
+
+/** Retention can move the earliest offset between its lookup and the first fetch. Returns whether it has. */
+async function moveToLogStart(
+  transport: Transport,
+  topic: string,
+  place: TopicOffsets,
+  unread: ReadonlySet<number>,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  const { offsets } = await findOffsets(transport, topic, 'earliest', signal);
+  const moved = [...unread].filter(partition => (offsets[partition] ?? 0) > (place.offsets[partition] ?? 0));
+  for (const partition of moved) place.offsets[partition] = offsets[partition] ?? 0;
+  return moved.length > 0;
 }
 
 /** The partitions that have not reached their end. */

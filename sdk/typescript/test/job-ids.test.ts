@@ -133,12 +133,50 @@ test('a queue needs no topic from its user', async () => {
   await assert.rejects(queue.enqueue('ada', 5_000 as never), TypeError);
   assert.equal((await queue.redrive([later])).skipped.length, 1);
   await assert.rejects(queue.enqueue('ada', { delay: 1 } as object), TypeError);
+});
 
-  const other = carnax.queue<number>('two-topics');
-  await other.declare({ topics: ['alone', 'beside'] });
-  await other.declare();
-  await assert.rejects(other.enqueue(1), /has 2 topics/);
-  assert.equal((await other.job(await other.enqueue(1, { topic: 'beside' }))).state, 'waiting');
+test('a job goes to a topic that its queue reads', async () => {
+  const { carnax } = await fixture('first');
+  const name = 'two töpics %';
+  const queue = carnax.queue<number>(name);
+  const values = async (topic: string): Promise<unknown[]> => {
+    const found = [];
+    for await (const { value } of carnax.topic(topic).read()) found.push(value);
+    return found;
+  };
+  await carnax.topic('a-second').declare();
+  await queue.create({ topics: ['first'] });
+  await queue.enqueue(1);
+  await queue.declare({ topics: ['a-second'] });
+  await new Carnax({ endpoint: server.endpoint }).queue<number>(name).enqueue(2);
+  await queue.create({ topics: ['a-second'] });
+  assert.equal((await queue.job(await queue.enqueue(3))).state, 'waiting');
+  await assert.rejects(queue.enqueue(4, { topic: 'first' }), { reason: 'topic_not_in_queue' });
+  assert.deepEqual([await values('first'), await values('a-second')], [[1, 2], [3]]);
+  await fetch(`${server.endpoint}/v1/queues/${encodeURIComponent(name)}`, { method: 'DELETE' });
+  await assert.rejects(queue.enqueue(5), { code: 'queue_not_found' });
+  await queue.create({ topics: ['first', 'a-second'] });
+  await queue.declare();
+  await assert.rejects(queue.enqueue(6), /has 2 topics/);
+  assert.equal((await queue.job(await queue.enqueue(7, { topic: 'first' }))).state, 'waiting');
+});
+
+test('a read from earliest follows retention until its first response', async () => {
+  const { topic } = await fixture('trimmed');
+  const trim = (before: number): Promise<Response> =>
+    fetch(`${server.endpoint}/v1/topics/trimmed/partitions/0/records?before=${before}`, { method: 'DELETE' });
+  const offsets = [1, 2];
+  const trimFirst: typeof fetch = async (url, init) => {
+    const offset = new Request(url).url.includes('/v1/fetch') ? offsets.shift() : undefined;
+    if (offset) await trim(offset);
+    return fetch(url, init);
+  };
+  await topic.append([0, 1, 2, 3].map(value => ({ value })));
+  const records = new Carnax({ endpoint: server.endpoint, fetch: trimFirst }).topic('trimmed').read({ follow: true });
+  assert.deepEqual([(await records.next()).value?.value, (await records.next()).value?.value], [2, 3]);
+  await topic.append([{ value: 4 }, { value: 5 }]);
+  await trim(5);
+  await assert.rejects(records.next(), { code: 'offset_below_log_start' });
 });
 
 test('a lost response to a receive uses no attempt', async () => {

@@ -67,6 +67,8 @@ class AppendOptions:
     idempotency_key: str | None
     once: str | None
     once_for: float | None
+    queue: str | None = None
+    """The queue that must read the records."""
 
 
 async def append(transport: Transport, scope: str, records: Iterable[tuple[str, Record]], options: AppendOptions) -> AppendResult:
@@ -83,7 +85,10 @@ async def append(transport: Transport, scope: str, records: Iterable[tuple[str, 
     # Otherwise, the offsets in the results suffice.
     needs_ids = len(encoded) > 1 and any("partition" not in record for record in encoded)
     body = present(records=encoded, conditions=conditions, ack=ack or None)
-    request = Request("POST", f"/append{once_query(options)}", body, {"carnax-ids": "true"} if needs_ids else {})
+    headers = {"carnax-ids": "true"} if needs_ids else {}
+    if options.queue is not None:
+        headers["carnax-queue"] = quoted(options.queue)
+    request = Request("POST", f"/append{once_query(options)}", body, headers)
     with settling(receipts):
         response = await send(transport, scope, request, options)
     # A repeated response lacks the name of a topic that was deleted.

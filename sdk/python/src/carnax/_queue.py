@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any, Literal
 
 from carnax._declare import declare_queue, find
-from carnax._enqueue import Enqueued, delivery_time, topic_of
+from carnax._enqueue import Enqueued, delivery_time, enqueue
 from carnax._handler import Handler, HandlerRunner
 from carnax._invocation import Context, Invocation, LambdaHandler, invocation_response
 from carnax._job import JobOrId, JobStatus, change_jobs, find_job, ids_of, job_status, send_to_new_route
@@ -113,14 +113,13 @@ class AsyncQueue:
         While a job holds the key `once`, nothing is stored, and the result has the id of that job. It holds the key while it is pending or
         dead, and if it succeeds, until `once_for` seconds (default: a day) after it was due. With 0, the key ends with the job.
 
-        The job goes to `topic`: by default the only topic of the queue, or else the one with its name.
+        The job goes to `topic`: by default the only topic of the queue, or else the one with its name. Added topics do not change
+        this default. If the queue does not read the topic, the error is `topic_not_found`.
         """
         if not isinstance(once, str | None):
             raise ValueError(f"invalid once: {once!r}, expected a string")
         record = Record(value, key=key, deliver_at=delivery_time(delay, deliver_at))
-        name = await topic_of(self._transport, self._name, self._path) if topic is None else topic
-        result = await AsyncTopic(self._transport, name).append(record, once=once, once_for=once_for)
-        return Enqueued(result.id, result.duplicate)
+        return await enqueue(self._transport, self._name, topic, record, once, once_for)
 
     async def create(
         self, topics: Sequence[str], config: Mapping[str, str | int] | None = None, *, start: Literal["earliest", "latest"] = "earliest"

@@ -29,6 +29,8 @@ class Reader:
         # From the first response on, so that a topic that is created again is an error.
         self._topic_id: str | None = None
         self._next: dict[int, int] = {}
+        # The partitions that start at their earliest record, until their first response.
+        self._unread: set[int] = set()
 
     async def read(self, start: Start, follow: bool) -> AsyncIterator[StoredRecord]:
         async def offsets(at: str) -> dict[int, int]:
@@ -40,6 +42,7 @@ class Reader:
             self._next = await offsets("earliest") | given
         else:
             self._next = await offsets(start if isinstance(start, str) else str(to_millis(start)))
+        self._unread = set(self._next) if start == "earliest" else set()
         ends = {} if follow else await offsets("latest")
         refreshed = time.monotonic()
         # The first round has all partitions, so that the server checks their offsets.
@@ -47,7 +50,7 @@ class Reader:
         while partitions:
             poll = POLL_SECONDS if len(partitions) <= FETCH_PARTITIONS_MAX else SHORT_POLL_SECONDS
             for first in range(0, len(partitions), FETCH_PARTITIONS_MAX):
-                fetch = functools.partial(self._fetch, partitions[first : first + FETCH_PARTITIONS_MAX], poll if follow else 0)
+                fetch = functools.partial(self._fetch_from_log_start, partitions[first : first + FETCH_PARTITIONS_MAX], poll if follow else 0)
                 for record in await persist(self._transport, fetch, follow):
                     if record.offset < ends.get(record.partition, math.inf):
                         yield record
@@ -65,6 +68,20 @@ class Reader:
         # The fetch reports a partition that does not exist.
         return offsets if self._partition is None else {self._partition: offsets.get(self._partition, 0)}
 
+    async def _fetch_from_log_start(self, partitions: list[int], wait: float) -> list[StoredRecord]:
+        """Retention can move the earliest offset between its lookup and the first fetch."""
+        while True:
+            try:
+                return await self._fetch(partitions, wait)
+            except CarnaxError as error:
+                if error.code != "offset_below_log_start" or not self._unread:
+                    raise
+                starts = await self._offsets("earliest")
+                moved = {partition: starts[partition] for partition in self._unread if starts[partition] > self._next[partition]}
+                if not moved:
+                    raise
+                self._next |= moved
+
     async def _fetch(self, partitions: list[int], wait: float) -> list[StoredRecord]:
         positions = [{"topic": self._topic, "topic_id": self._topic_id, "partition": index, "offset": self._next[index]} for index in partitions]
         body = {"partitions": positions, "wait_ms": round(wait * 1_000), "max_records": FETCH_RECORDS_MAX}
@@ -73,6 +90,7 @@ class Reader:
         for partition, result in zip(partitions, response["partitions"], strict=True):
             if "error" in result:
                 continue
+            self._unread.discard(partition)
             records += [StoredRecord(**decode({**record, "topic": self._topic, "partition": partition})) for record in result["records"]]
             # It moves to the end, so that a busy partition cannot fill every response.
             if result["records"]:

@@ -1,11 +1,13 @@
 // Adds single jobs to a queue, so that a program need not name its topic.
+import { appendAtomically } from '../append.js';
+import { CarnaxError } from '../error.js';
 import { checkAppendNames, checkMisplaced } from '../options.js';
-import { Topic } from '../topic.js';
 import type { Transport } from '../transport.js';
 
-/** For how long a client uses the topic that it has found for a queue. */
+/** For how long a client uses the default topic of a queue without asking again. */
 const TOPIC_CACHE_MS = 10_000;
-const TOPICS = new WeakMap<Transport, Map<string, { topic: string; foundAt: number }>>();
+/** The last topic of each queue, and until when it is used without asking. */
+const TOPICS = new WeakMap<Transport, Map<string, { topic: string; until: number }>>();
 
 export interface EnqueueOptions {
   /** No worker gets the job earlier. At most a year. */
@@ -18,7 +20,7 @@ export interface EnqueueOptions {
   once?: string | undefined;
   /** How long a job that succeeds holds `once` after it was due. With 0, the key ends with the job. Default: a day. */
   onceForMs?: number | undefined;
-  /** Default: the only topic of the queue, or else the one with its name. */
+  /** Default: the only topic of the queue, or else the one with its name. Added topics do not change it. */
   topic?: string | undefined;
   signal?: AbortSignal | undefined;
 }
@@ -49,9 +51,21 @@ export async function enqueue(
   ]);
   const { key, once, onceForMs, signal } = options;
   const record = { value, key, deliverAt: deliveryTime(options) };
-  const topic = new Topic<unknown>(transport, options.topic ?? (await topicOf(transport, queue, signal)), 'json');
-  const { id, duplicate } = await topic.append(record, { once, onceForMs, signal });
-  return { id, duplicate };
+  const send = async (topic: string): Promise<Enqueued> => {
+    const records = [{ ...record, topic }];
+    const { id, duplicate } = await appendAtomically(transport, records, { once, onceForMs, signal }, queue);
+    return { id, duplicate };
+  };
+  if (options.topic !== undefined) return send(options.topic);
+  try {
+    return await send(await defaultTopic(transport, queue, signal));
+  } catch (error) {
+    if (!(error instanceof CarnaxError && error.code === 'topic_not_found')) throw error;
+    TOPICS.get(transport)?.delete(queue);
+    // After an attempt that may have been stored, another topic could get the job a second time.
+    if (error.sideEffects === 'possible') throw error;
+  }
+  return send(await defaultTopic(transport, queue, signal));
 }
 
 function deliveryTime({ delayMs, deliverAt }: EnqueueOptions): number | Date | undefined {
@@ -61,22 +75,23 @@ function deliveryTime({ delayMs, deliverAt }: EnqueueOptions): number | Date | u
   return delayMs > 0 ? Math.ceil(Date.now() + delayMs) : undefined;
 }
 
-/** The only topic of a queue, or else the one with its name, or else the one that the client has used so far. */
-async function topicOf(transport: Transport, queue: string, signal: AbortSignal | undefined): Promise<string> {
-  const known = TOPICS.get(transport) ?? new Map<string, { topic: string; foundAt: number }>();
+async function defaultTopic(transport: Transport, queue: string, signal: AbortSignal | undefined): Promise<string> {
+  const known = TOPICS.get(transport) ?? new Map<string, { topic: string; until: number }>();
   TOPICS.set(transport, known);
-  const cached = known.get(queue);
-  if (cached && performance.now() - cached.foundAt < TOPIC_CACHE_MS) return cached.topic;
-  const path = `/queues/${encodeURIComponent(queue)}`;
-  const { topics } = await transport.send<{ topics: string[] }>({
+  const former = known.get(queue);
+  if (former && performance.now() < former.until) return former.topic;
+  const { topics, default_topic } = await transport.send<{ topics: string[]; default_topic?: string }>({
     method: 'GET',
-    path,
+    path: `/queues/${encodeURIComponent(queue)}`,
     expectedField: 'topics',
     signal,
   });
+  // Below feature level 15, a cluster names no default, and does not check the queue of an append.
   const topic =
-    topics.find(name => name === queue || topics.length === 1) ?? topics.find(name => name === cached?.topic);
+    default_topic ??
+    topics.find(name => name === queue || topics.length === 1) ??
+    topics.find(name => name === former?.topic);
   if (topic === undefined) throw new TypeError(`queue ${queue} has ${topics.length} topics: choose one with topic`);
-  known.set(queue, { topic, foundAt: performance.now() });
+  known.set(queue, { topic, until: default_topic === undefined ? 0 : performance.now() + TOPIC_CACHE_MS });
   return topic;
 }
