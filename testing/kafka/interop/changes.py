@@ -1,99 +1,14 @@
-"""Scenarios in which the frontends, the store or a topic change under the clients."""
-
-import concurrent.futures
-import itertools
-from collections.abc import Callable
+"""Scenarios in which the store or a topic changes under the clients, or behaves differently than in Kafka."""
 
 from clients import LIBRDKAFKA, Client
-from harness.servers import Server
 from harness.waiting import wait_for
 from holes import COMPACTED
+from producers import Producers
 from stage import Stage, expect_records, restore
 from zones import Topic
 
 # Twice the time after which the kafka-go program reconnects.
 SLOW_STORE_MS = 1_000
-
-
-def frontends(stage: Stage) -> None:
-    """Open transactions end as requested while frontends are added and removed, until none of the first ones is left."""
-    stage.clients = [client for client in stage.clients if client.has_transactions]
-    with stage.cluster(frontends=4) as cluster:
-        first, added = cluster.frontends[:2], cluster.frontends[2:]
-        for frontend in added:
-            frontend.kill()
-        stage.servers = ",".join(frontend.kafka_address for frontend in cluster.frontends)
-        wait_until_listed(first)
-        topics = stage.topics(cluster, "frontends")
-        producers = stage.start_all("session", topics, "frontends")
-        committed: dict[str, list[str]] = {client.name: [] for client in stage.clients}
-        numbers = itertools.count()
-
-        def send(client: Client) -> None:
-            committed[client.name].append(str(next(numbers)))
-            producers[client.name].step("send", 0, "key", committed[client.name][-1])
-
-        def begin(client: Client) -> None:
-            producers[client.name].step("begin")
-            send(client)
-
-        def commit(client: Client) -> None:
-            producers[client.name].step("commit")
-
-        def abort(client: Client) -> None:
-            producers[client.name].step("abort")
-            committed[client.name].pop()
-
-        def commit_and_begin(client: Client) -> None:
-            commit(client)
-            begin(client)
-
-        stage.step("begin a transaction", begin)
-        for count, (title, end) in enumerate([("abort", abort), ("commit", commit)], start=1):
-            added[count - 1].start()
-            wait_until_listed([*first, *added[:count]])
-            stage.step(f"{title} after a frontend was added", end)
-            stage.step("begin a transaction", begin)
-
-        def keep_working(client: Client) -> None:
-            # The manual tells kafka-python to commit every few seconds.
-            (commit_and_begin if client.name.startswith("kafka-python") else send)(client)
-
-        cluster.frontends = added
-        while_stopping(stage, first, "send while the first frontends stop", keep_working)
-        stage.step("commit on the other frontends", commit_and_begin)
-        if stage.is_long:
-            for frontend in first:
-                frontend.start()
-            wait_until_listed([*first, *added])
-            cluster.frontends = first
-            while_stopping(stage, added, "commit repeatedly while frontends stop", commit_and_begin)
-
-        def compare(client: Client) -> None:
-            commit(client)
-            stored = [record.value for record in topics(client).read_on()]
-            assert stored == committed[client.name], f"stored {stored}, expected {committed[client.name]}"
-
-        stage.step("each committed record is stored once", compare)
-
-
-def wait_until_listed(listed: list[Server]) -> None:
-    for frontend in listed:
-        frontend.wait_until_ready()
-    wait_for("list of frontends", lambda: len(listed[0].call("GET", "/v1/cluster/frontends")["frontends"]) == len(listed))
-
-
-def while_stopping(stage: Stage, stopping: list[Server], title: str, action: Callable[[Client], None]) -> None:
-    with concurrent.futures.ThreadPoolExecutor() as threads:
-        stops = [threads.submit(frontend.stop) for frontend in stopping]
-
-        def repeat(client: Client) -> None:
-            while not all(stop.done() for stop in stops):
-                action(client)
-
-        stage.step(title, repeat)
-    for stop in stops:
-        stop.result()
 
 
 def slow_store(stage: Stage) -> None:
@@ -162,6 +77,40 @@ def first_use(stage: Stage) -> None:
             assert [row["high_watermark"] for row in partitions] == [1], partitions
 
         stage.step("send to a topic that does not exist", send)
+
+
+def ignored_settings(stage: Stage) -> None:
+    """Clients write and read a topic that lists the only frontend as three replicas, and whose other entries have no effect."""
+    with stage.cluster() as cluster:
+        config = {"kafka.replication.factor": "3", "min.insync.replicas": "3", "compression.type": "zstd"}
+        producers = Producers(stage, cluster, "ignored", config)
+        stage.step("send", producers.begin)
+        stage.step("it is stored", producers.finish)
+        readers = stage.start_all("consume", producers.topics, "ignored")
+        stage.step("read it", lambda client: expect_records(readers[client.name], producers.topics(client).read_all()))
+
+
+def large_transaction(stage: Stage) -> None:
+    """A transaction beyond its limit gets an error, and is aborted. A smaller one then commits."""
+    stage.clients = [client for client in stage.clients if client.has_transactions]
+    with stage.cluster() as cluster:
+        cluster.carnax("cluster", "settings", "kafka.transaction.ranges.max=1")
+        producers = Producers(stage, cluster, "large")
+
+        def exceed(client: Client) -> None:
+            producers.begin(client)
+            producers.topics(client).append([(0, "key", "between")])
+            producers.committed[client.name].append("between")
+            producers.programs[client.name].step("fail", 0, "key", "second range")
+
+        def abort(client: Client) -> None:
+            # The manual tells the others to create a new producer.
+            (producers.abort if client.name.startswith(("java", "kafkajs", "sarama")) else producers.replace)(client)
+
+        stage.step("get an error for a second range", exceed)
+        stage.step("abort", abort)
+        stage.step("begin a smaller transaction", producers.begin)
+        stage.step("only its record is stored", producers.finish)
 
 
 def recent_records(stage: Stage) -> None:

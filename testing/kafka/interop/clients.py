@@ -2,12 +2,14 @@
 
     PROGRAM produce TOPIC CODEC    appends lines `TIMESTAMP KEY VALUE` with the headers source=test and source=, until its input ends
     PROGRAM session TOPIC ID       takes the steps `send PARTITION KEY VALUE`, `begin`, `commit` and `abort`, and prints `done` after each.
+                                   `fail` is a `send` for which the library must report an error.
                                    ID is the transactional id. If it is empty, the producer is only idempotent, if it can be
     PROGRAM consume TOPIC GROUP    prints `record PARTITION OFFSET TIMESTAMP KEY VALUE HEADERS` until its input ends, then commits and leaves.
                                    Java and librdkafka also print `assigned PARTITIONS` in each rebalance
 
 Each error that the library passes to the application ends the program with a status other than 0. The programs connect to KAFKA_SERVERS.
 With KAFKA_CA, they use TLS, KAFKA_MECHANISM, KAFKA_USER and KAFKA_PASSWORD. Consumers also use KAFKA_ZONE and KAFKA_GROUP_PROTOCOL, if they can.
+With KAFKA_CONTINUE, the consumers of Sarama and kafkajs only log the errors from which their library recovers.
 """
 
 import contextlib
@@ -49,6 +51,9 @@ class Client:
     codecs: tuple[str, ...] = CODECS
     sets_timestamps: bool = True
     has_transactions: bool = True
+    is_idempotent: bool = True
+    # Whether it joins a classic group in two requests, of which the first gets MEMBER_ID_REQUIRED.
+    asks_for_member_id: bool = True
     # Whether a consumer commits the end of a partition even if no record is directly before it.
     commits_holes: bool = True
     # What it reports after a failed login.
@@ -58,7 +63,8 @@ class Client:
         return all((INSTALLED / part / "installed").exists() for part in self.parts)
 
     def with_consumer_protocol(self) -> Self:
-        return dataclasses.replace(self, name=f"{self.name}-kip-848", variables={**self.variables, "KAFKA_GROUP_PROTOCOL": "consumer"})
+        variables = {**self.variables, "KAFKA_GROUP_PROTOCOL": "consumer"}
+        return dataclasses.replace(self, name=f"{self.name}-kip-848", variables=variables, asks_for_member_id=False)
 
 
 def java(version: str, main: str) -> list[str]:
@@ -69,6 +75,11 @@ def java(version: str, main: str) -> list[str]:
 def python(name: str, library: str, *parts: str) -> Client:
     path = ":".join(str(INSTALLED / part) for part in parts)
     return Client(name, list(parts), [sys.executable, str(HERE / "python_client.py"), library], {"PYTHONPATH": path})
+
+
+def old(client: Client) -> Client:
+    """A version from before transactions and member ids."""
+    return dataclasses.replace(client, has_transactions=False, asks_for_member_id=False, commits_holes=False)
 
 
 def go(name: str, program: str) -> Client:
@@ -87,17 +98,17 @@ CLIENTS = [
     OLD_LIBRDKAFKA,
     LIBRDKAFKA,
     LIBRDKAFKA.with_consumer_protocol(),
-    Client("kcat", ["kcat"], [str(HERE / "kcat.sh")], sets_timestamps=False, has_transactions=False),
+    Client("kcat", ["kcat"], [str(HERE / "kcat.sh")], sets_timestamps=False, has_transactions=False, is_idempotent=False),
     # Its version of SASL has no errors: the connection closes.
-    dataclasses.replace(OLD_KAFKA_PYTHON, refusal="<authenticating>", has_transactions=False, commits_holes=False),
+    dataclasses.replace(old(OLD_KAFKA_PYTHON), refusal="<authenticating>", is_idempotent=False),
     python("kafka-python-3.0", "kafka-python", "python"),
     python("aiokafka", "aiokafka", "python"),
     Client("kafkajs", ["node"], ["node", str(HERE / "node/client.js")], {"NODE_PATH": f"{INSTALLED}/node/node_modules"}, CODECS[:2]),
     # Debian's LZ4 library for Go rejects the valid block checksums of aiokafka. Sarama 1.22 lacks the version of Produce for zstd.
-    dataclasses.replace(go("sarama-1.22", "sarama-old"), codecs=CODECS[:3], refusal="SASL Authentication failed", has_transactions=False),
+    dataclasses.replace(old(go("sarama-1.22", "sarama-old")), codecs=CODECS[:3], refusal="SASL Authentication failed"),
     dataclasses.replace(go("sarama-1.45", "sarama"), codecs=CODECS[:4]),
 ]
-ALL_CLIENTS = [*CLIENTS, dataclasses.replace(go("kafka-go-0.2", "kafka-go"), has_transactions=False)]
+ALL_CLIENTS = [*CLIENTS, dataclasses.replace(old(go("kafka-go-0.2", "kafka-go")), is_idempotent=False)]
 
 
 class Program:
@@ -119,6 +130,9 @@ class Program:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def kill(self) -> None:
         self.process.kill()
         self.process.wait()
 

@@ -8,9 +8,9 @@ if [[ -v KAFKA_CA ]]; then
     -X "sasl.username=$KAFKA_USER" -X "sasl.password=$KAFKA_PASSWORD")
 fi
 if [[ $1 == session ]]; then
-  # kcat reports the delivery only when it ends, so each record needs a process.
+  # kcat reports the delivery only when it ends, so each record needs a process. Without -E, it also ends when its only broker disconnects.
   while read -r _ partition key value; do
-    kcat -P "${options[@]}" -t "$2" -p "$partition" -k "$key" <<<"$value"
+    kcat -P -E "${options[@]}" -t "$2" -p "$partition" -k "$key" <<<"$value"
     echo 'done'
   done
   exit

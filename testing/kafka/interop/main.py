@@ -7,14 +7,14 @@ import gzip
 import itertools
 import pathlib
 
-from clients import ALL_CLIENTS, CLIENTS, CODECS, JAVA_3, JAVA_4, LIBRDKAFKA, OLD_LIBRDKAFKA, Client
+from clients import ALL_CLIENTS, CLIENTS, CODECS, JAVA_3, JAVA_4, LIBRDKAFKA, Client
 from differences import SCENARIOS, check_manual
 from exchange import exchange, wrong_token
 from harness.network import Loopback
 from harness.servers import Cluster, running
 from java_checks import debezium, java_checks
 from report import Report
-from restarts import restarts
+from restarts import RESTARTED, restarts
 from share import JAVA_WORKER, share
 from stage import Stage
 from zones import MECHANISMS, secure
@@ -22,7 +22,6 @@ from zones import MECHANISMS, secure
 TESTS = ["exchange", "tokens", "java", "connect", "share", "restarts", "debezium"]
 SHORT_TESTS = TESTS[: TESTS.index("restarts")]
 SHORT_JAVA_CHECKS = "^(client|admin)/|/commit-and-resume|pattern-and|server-side|name-with"
-RESTARTED = [JAVA_3, JAVA_4, JAVA_4.with_consumer_protocol(), OLD_LIBRDKAFKA, LIBRDKAFKA, LIBRDKAFKA.with_consumer_protocol()]
 
 
 def main() -> None:

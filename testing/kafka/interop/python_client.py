@@ -4,6 +4,7 @@ Each function imports its library, so that a process loads only one.
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 import ssl
@@ -14,6 +15,7 @@ from typing import Any
 
 NULL = "NULL"
 HEADERS: list[Any] = [("source", b"test"), ("source", b"")]
+NO_ERROR = "the record was accepted"
 POLL_MS = 100
 TRANSACTION_TIMEOUT_MS = 600_000
 
@@ -39,6 +41,9 @@ def session_with_librdkafka(topic: str, transactional_id: str) -> None:
     for step, partition, key, value in input_steps():
         if step == "send":
             producer.produce(topic, value, key, partition, on_delivery=lambda error, _: fail_on(error))
+            producer.flush()
+        elif step == "fail":
+            producer.produce(topic, value, key, partition, on_delivery=lambda error, _: fail_on(None if error else NO_ERROR))
             producer.flush()
         else:
             getattr(producer, f"{step}_transaction")()
@@ -72,6 +77,27 @@ def consume_with_librdkafka(topic: str, group: str) -> None:
             fail_on(message.error())
             show(message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), message.headers() or [])
     consumer.close()
+
+
+def commit_with_librdkafka(topic: str, group: str) -> None:
+    """A member that commits each offset of its input for partition 0, and repeats a commit that is refused for now."""
+    from confluent_kafka import Consumer, KafkaException, TopicPartition
+
+    protocol = {"group.protocol": os.environ["KAFKA_GROUP_PROTOCOL"]} if "KAFKA_GROUP_PROTOCOL" in os.environ else {}
+    consumer = Consumer({**librdkafka_settings(), **protocol, "group.id": group, "enable.auto.commit": False})
+    consumer.subscribe([topic])
+    while not consumer.assignment():
+        consumer.poll(POLL_MS / 1000)
+    for offset, *_ in input_steps():
+        while True:
+            try:
+                consumer.commit(offsets=[TopicPartition(topic, 0, int(offset))], asynchronous=False)
+                break
+            except KafkaException as error:
+                if error.args[0].name() != "REBALANCE_IN_PROGRESS":
+                    raise
+                print(error, file=sys.stderr, flush=True)
+                consumer.poll(1)
 
 
 def share_with_librdkafka(topic: str, group: str) -> None:
@@ -137,6 +163,9 @@ def session_with_kafka_python(topic: str, transactional_id: str) -> None:
     for step, partition, key, value in input_steps():
         if step == "send":
             producer.send(topic, value, key, partition=partition).get()
+        elif step == "fail":
+            with failing(kafka.errors.KafkaError):
+                producer.send(topic, value, key, partition=partition).get()
         else:
             getattr(producer, f"{step}_transaction")()
     producer.close()
@@ -171,7 +200,13 @@ def session_with_aiokafka(topic: str, transactional_id: str) -> None:
         async with aiokafka.AIOKafkaProducer(**python_settings(), **transaction_settings(transactional_id), enable_idempotence=True) as producer:
             while line := await asyncio.to_thread(next, steps, None):
                 step, partition, key, value = line
-                await (producer.send_and_wait(topic, value, key, partition) if step == "send" else getattr(producer, f"{step}_transaction")())
+                if step == "send":
+                    await producer.send_and_wait(topic, value, key, partition)
+                elif step == "fail":
+                    with failing(aiokafka.errors.KafkaError):
+                        await producer.send_and_wait(topic, value, key, partition)
+                else:
+                    await getattr(producer, f"{step}_transaction")()
 
     asyncio.run(follow())
 
@@ -243,6 +278,13 @@ def show(partition: int, offset: int, timestamp: int, key: bytes, value: bytes |
     print("record", partition, offset, timestamp, key.decode(), NULL if value is None else value.decode(), pairs, sep="\t", flush=True)
 
 
+@contextlib.contextmanager
+def failing(kind: type[Exception]) -> Iterator[None]:
+    with contextlib.suppress(kind):
+        yield
+        fail_on(NO_ERROR)
+
+
 def fail_on(error: object) -> None:
     """Ends the process, also from a callback."""
     if error is not None:
@@ -255,6 +297,7 @@ COMMANDS = {
         "produce": produce_with_librdkafka,
         "session": session_with_librdkafka,
         "consume": consume_with_librdkafka,
+        "commit": commit_with_librdkafka,
         "share": share_with_librdkafka,
     },
     "kafka-python": {"produce": produce_with_kafka_python, "session": session_with_kafka_python, "consume": consume_with_kafka_python},

@@ -9,12 +9,13 @@ import threading
 import time
 from collections.abc import Callable
 
-from clients import Client, Program
+from clients import JAVA_3, JAVA_4, LIBRDKAFKA, OLD_LIBRDKAFKA, Client, Program
 from harness.servers import Cluster
 from harness.waiting import wait_for
 from report import Report
 from zones import PARTITIONS, Topic, create_token, login
 
+RESTARTED = [JAVA_3, JAVA_4, JAVA_4.with_consumer_protocol(), OLD_LIBRDKAFKA, LIBRDKAFKA, LIBRDKAFKA.with_consumer_protocol()]
 MEMBERS = 2
 KEYS = 20
 RECORDS_PER_SECOND = 20

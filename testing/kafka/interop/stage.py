@@ -10,6 +10,7 @@ from clients import Client, Program, Record
 from harness.network import Loopback
 from harness.servers import Cluster
 from harness.waiting import wait_for
+from proxy import Proxy
 from report import Report
 from zones import Topic
 
@@ -24,13 +25,21 @@ class Stage:
     is_long: bool
 
     @contextlib.contextmanager
-    def cluster(self, frontends: int = 1, store_latency_ms: int | None = None) -> Iterator[Cluster]:
-        """One metadata node and its frontends, without TLS and tokens, so that all clients can connect."""
+    def cluster(self, frontends: int = 1, store_latency_ms: int | None = None, has_proxy: bool = False) -> Iterator[Cluster]:
+        """One metadata node and its frontends, without TLS and tokens, so that all clients can connect.
+
+        With a proxy, clients know only its address.
+        """
         failed = self.report.failed
         with Cluster(self.programs, self.programs / "carnax-s3-test-server", Loopback(), frontends, has_tokens=False, nodes=1) as cluster:
-            cluster.start(store_options=cluster.folder_store() if store_latency_ms is None else ["--latency", str(store_latency_ms)])
             self.folder, self.servers = cluster.folder, cluster.bootstrap_servers()
             with contextlib.ExitStack() as self.cleanup:
+                if has_proxy:
+                    self.proxy = Proxy(self.cleanup)
+                    self.proxy.frontends, self.servers = cluster.frontends, self.proxy.kafka_address
+                    for frontend in cluster.frontends:
+                        frontend.arguments += ["--kafka-advertise", self.servers]
+                cluster.start(store_options=cluster.folder_store() if store_latency_ms is None else ["--latency", str(store_latency_ms)])
                 yield cluster
             if self.report.failed > failed:
                 print(f"The logs are in {shutil.copytree(cluster.folder, f'{cluster.folder}-failed', ignore=shutil.ignore_patterns('objects'))}.")
@@ -41,13 +50,17 @@ class Stage:
     def start(self, client: Client, *arguments: str) -> Program:
         return self.cleanup.enter_context(Program(client, {"KAFKA_SERVERS": self.servers}, self.folder, *arguments))
 
+    def start_persistent(self, client: Client, topic: Topic, group: str) -> Program:
+        """A consumer that continues after errors, as the manual tells those of Sarama and kafkajs."""
+        return self.start(dataclasses.replace(client, variables={**client.variables, "KAFKA_CONTINUE": "1"}), "consume", topic.name, group)
+
     def start_all(self, command: str, topic: Callable[[Client], Topic], name: str) -> dict[str, Program]:
         """Starts a program of each client, by its name. Each has its own group or transactional id, unless the name is empty."""
         return {client.name: self.start(client, command, topic(client).name, name and f"{name}-{client.name}") for client in self.clients}
 
-    def topics(self, cluster: Cluster, name: str) -> Callable[[Client], Topic]:
+    def topics(self, cluster: Cluster, name: str, config: dict[str, str] | None = None) -> Callable[[Client], Topic]:
         """Creates a topic with one partition for each client."""
-        topics = {client.name: Topic(cluster, f"{name}-{client.name}", partitions=1) for client in self.clients}
+        topics = {client.name: Topic(cluster, f"{name}-{client.name}", 1, config) for client in self.clients}
         return lambda client: topics[client.name]
 
 

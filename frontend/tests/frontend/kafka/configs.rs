@@ -1,6 +1,8 @@
 //! The configuration of topics and brokers, as administration tools write and read it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::record::Compression;
 use kafka_protocol::messages::{
@@ -10,7 +12,7 @@ use kafka_protocol::messages::{
 };
 
 use super::client::{KafkaClient, name, produce, text};
-use super::{TOO_LARGE, UNKNOWN_TOPIC, start};
+use super::{TOO_LARGE, UNKNOWN_TOPIC, on_any_port, start, start_on_cluster};
 use crate::frontend::support::batch;
 
 const TOPIC: i8 = 2;
@@ -185,6 +187,20 @@ async fn a_small_limit_of_batches_has_its_effect_and_http_shows_the_nearest_valu
     }
     frontend.append("t", &"x".repeat(200)).await.unwrap_err().problem("too_large");
     frontend.stop().await;
+}
+
+#[tokio::test]
+async fn a_change_applies_on_other_frontends_after_ten_seconds() {
+    let first = start().await;
+    let second = start_on_cluster(first.metadata.clone(), Arc::clone(&first.store), on_any_port).await;
+    let (mut admin, mut producer) = (KafkaClient::connect(&first).await, KafkaClient::connect(&second).await);
+    let request = produce("t", batch(&[&"x".repeat(200)], Compression::None));
+    assert_eq!(create(&mut admin, "t", &[]).await, 0);
+    assert_eq!(producer.call(9, &request).await.responses[0].partition_responses[0].error_code, 0);
+
+    assert_eq!(alter(&mut admin, &[("max.message.bytes", Some("100"))]).await, 0);
+    second.clock.advance(Duration::from_secs(10));
+    assert_eq!(producer.call(9, &request).await.responses[0].partition_responses[0].error_code, TOO_LARGE);
 }
 
 #[tokio::test]

@@ -53,11 +53,21 @@ public class Client {
                     case "begin" -> producer.beginTransaction();
                     case "commit" -> producer.commitTransaction();
                     case "abort" -> producer.abortTransaction();
-                    default -> producer.send(new ProducerRecord<>(topic, Integer.valueOf(fields[1]), fields[2], fields[3])).get();
+                    default -> send(producer, new ProducerRecord<>(topic, Integer.valueOf(fields[1]), fields[2], fields[3]), fields[0].equals("fail"));
                 }
                 OUT.println("done");
             }
         }
+    }
+
+    static void send(Producer<String, String> producer, ProducerRecord<String, String> record, boolean mustFail) throws Exception {
+        try {
+            producer.send(record).get();
+        } catch (ExecutionException error) {
+            if (mustFail) return;
+            throw error;
+        }
+        if (mustFail) throw new AssertionError("the record was accepted");
     }
 
     static void consume(String topic, String group) {

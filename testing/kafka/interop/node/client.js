@@ -1,4 +1,5 @@
 // kafkajs as a client of ../clients.py, which describes the arguments and the lines.
+const assert = require('node:assert');
 const { once } = require('node:events');
 const fs = require('node:fs');
 const readline = require('node:readline');
@@ -41,10 +42,13 @@ async function session(topic, transactionalId) {
   let sender = producer;
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const [step, partition, key, value] = line.split('\t');
+    const send = () => sender.send({ topic, messages: [{ partition: Number(partition), key, value }] });
     if (step === 'begin') {
       sender = await producer.transaction();
     } else if (step === 'send') {
-      await sender.send({ topic, messages: [{ partition: Number(partition), key, value }] });
+      await send();
+    } else if (step === 'fail') {
+      await assert.rejects(send);
     } else {
       await sender[step]();
     }
@@ -56,7 +60,7 @@ async function session(topic, transactionalId) {
 async function consume(topic, groupId) {
   // A stopping consumer waits for its fetch, which takes 5 s by default.
   const consumer = kafka.consumer({ groupId, rackId: env.KAFKA_ZONE, maxWaitTimeInMs: 500 });
-  consumer.on(consumer.events.CRASH, event => fail(event.payload.error));
+  consumer.on(consumer.events.CRASH, ({ payload }) => (payload.restart && env.KAFKA_CONTINUE) || fail(payload.error));
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });
   await consumer.run({

@@ -58,6 +58,7 @@ async fn the_id_and_the_timeout_are_checked() {
     let hour = 3_600_000;
     for (id, timeout_ms, error) in [
         ("", hour, INVALID_REQUEST),
+        ("line\nbreak", hour, INVALID_REQUEST),
         ("x".repeat(limits::TRANSACTIONAL_ID_BYTES_MAX + 1).as_str(), hour, INVALID_REQUEST),
         ("x", -1, INVALID_TRANSACTION_TIMEOUT),
         ("x", 0, INVALID_TRANSACTION_TIMEOUT),

@@ -32,7 +32,8 @@ func main() {
 func session(servers []string, topic string) {
 	var partition int
 	balancer := kafka.BalancerFunc(func(kafka.Message, ...int) int { return partition })
-	writer := kafka.NewWriter(kafka.WriterConfig{Brokers: servers, Topic: topic, BatchSize: 1, Balancer: balancer})
+	// In current versions, the default of ten attempts can end before the writer learns of another leader.
+	writer := kafka.NewWriter(kafka.WriterConfig{Brokers: servers, Topic: topic, BatchSize: 1, MaxAttempts: 30, Balancer: balancer})
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		fields := strings.Split(lines.Text(), "\t")
 		var err error

@@ -100,8 +100,6 @@ func consume(servers []string, topic, name string) {
 	config := configure()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Return.Errors = true
-	// As in Java and librdkafka. Sarama's heartbeats wait behind its other requests, which can take 10 s on a busy machine.
-	config.Consumer.Group.Session.Timeout = 45 * time.Second
 	group, err := sarama.NewConsumerGroup(servers, name, config)
 	check(err)
 	running, stop := context.WithCancel(context.Background())
@@ -110,9 +108,17 @@ func consume(servers []string, topic, name string) {
 		_, err := io.Copy(io.Discard, os.Stdin)
 		check(err)
 	}()
-	go func() { check(<-group.Errors()) }()
+	report := check
+	if os.Getenv("KAFKA_CONTINUE") != "" {
+		report = logAndPause
+	}
+	go func() {
+		for err := range group.Errors() {
+			report(err)
+		}
+	}()
 	for running.Err() == nil {
-		check(group.Consume(running, []string{topic}, printer{}))
+		report(group.Consume(running, []string{topic}, printer{}))
 	}
 	check(group.Close())
 }
@@ -152,6 +158,13 @@ func (c *scramClient) Begin(user, password, authorizationID string) error {
 		c.ClientConversation = client.NewConversation()
 	}
 	return err
+}
+
+func logAndPause(err error) {
+	if err != nil {
+		log.Print(err)
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 func check(err error) {

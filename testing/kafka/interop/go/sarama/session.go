@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"log"
 	"os"
 	"strconv"
 	"strings"
@@ -23,12 +24,16 @@ func session(servers []string, topic, transactionalID string) {
 	producer, err := sarama.NewSyncProducer(servers, config)
 	check(err)
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		if fields := strings.Split(lines.Text(), "\t"); fields[0] == "send" {
+		if fields := strings.Split(lines.Text(), "\t"); fields[0] == "send" || fields[0] == "fail" {
 			partition, err := strconv.ParseInt(fields[1], 10, 32)
 			check(err)
 			key, value := sarama.StringEncoder(fields[2]), sarama.StringEncoder(fields[3])
 			_, _, err = producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Partition: int32(partition), Key: key, Value: value})
-			check(err)
+			if fields[0] == "send" {
+				check(err)
+			} else if err == nil {
+				log.Fatal("the record was accepted")
+			}
 		} else {
 			check(changeTransaction(producer, fields[0]))
 		}
