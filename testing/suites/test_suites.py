@@ -266,7 +266,7 @@ def test_resume() -> None:
 
 
 @pytest.mark.alone
-@cases("--test exchange --test share --client librdkafka", "--test holes --test frontends --client kafka", long=["--long"])
+@cases("--test exchange --test share --client librdkafka", "--test holes --test frontends --test load-balancer --client kafka", long=["--long"])
 def test_kafka(case: str) -> None:
     """Tests librdkafka, and three other libraries with holes and changing frontends; with --long, all clients, Connect and Debezium."""
     run("testing/kafka/run.sh", *case.split())
