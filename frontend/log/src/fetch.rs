@@ -34,6 +34,7 @@ pub mod record_writer;
 pub mod resolve;
 pub mod respond;
 pub(crate) mod selected;
+pub mod shared_plans;
 mod shares;
 mod target;
 
@@ -71,6 +72,7 @@ use memory::{FetchMemory, MemoryPermit};
 use pages::PageCache;
 use read::{SliceRead, needed_slices};
 use read_ahead::ReadAhead;
+use shared_plans::SharedPlans;
 use shares::{Allocation, Planned, allocate, enforce_limits};
 use target::Target;
 
@@ -97,6 +99,7 @@ pub struct Fetch {
     pub draining: CancellationToken,
     /// Fetches for event streams.
     pub shared: SharedFetches,
+    pub shared_plans: SharedPlans,
     /// The partition with which the next fetch from several partitions starts.
     pub next_first: AtomicUsize,
 }

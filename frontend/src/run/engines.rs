@@ -88,6 +88,7 @@ pub(super) fn fetch(
         draining: context.draining.clone(),
         next_first: Default::default(),
         shared: Default::default(),
+        shared_plans: Default::default(),
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::failure::is_not_found;
 use super::idle::{self, IdlePartitions};
+use super::shared_plans::Answers;
 use super::target::Target;
 use super::{CONCURRENT_PARTITIONS, Fetch, FetchRequest, Visibility, planned_bytes};
 
@@ -115,8 +116,7 @@ impl Fetch {
                 targets.iter().map(|target| self.query(target, max_slices, per_query == 1)).collect();
             let mut answers = Vec::with_capacity(queries.len());
             for fetches in queries.chunks(per_query) {
-                self.metrics.planned_partitions.inc_by(fetches.len() as u64);
-                answers.extend(self.client.plan_fetches(fetches, uncommitted).await?);
+                answers.extend(self.query_together(fetches, uncommitted).await?);
             }
             let mut completions = Vec::with_capacity(answers.len());
             for ((target, query), answer) in targets.into_iter().zip(&queries).zip(answers) {
@@ -137,6 +137,16 @@ impl Fetch {
             targets.retain(|target| target.answer.is_none());
         }
         Ok(())
+    }
+
+    /// Queries plans, together with other readers that need the same ones.
+    async fn query_together(&self, fetches: &[PlanFetch], uncommitted: bool) -> Answers {
+        let (client, metrics, own) = (Arc::clone(&self.client), Arc::clone(&self.metrics), fetches.to_vec());
+        let query = async move {
+            metrics.planned_partitions.inc_by(own.len() as u64);
+            client.plan_fetches(&own, uncommitted).await
+        };
+        self.shared_plans.plan(fetches, uncommitted, query.boxed()).await
     }
 
     fn query(&self, target: &Target, max_slices: usize, reads_ahead: bool) -> PlanFetch {

@@ -91,6 +91,26 @@ async fn partitions_get_their_whole_limits_in_the_order_of_the_request() {
 }
 
 #[tokio::test]
+async fn consumers_share_their_plans_in_any_order_of_partitions() {
+    let frontend = cold_frontend(4, 0, 0).await;
+    let mut consumers = futures::future::join_all((0..200).map(|_| KafkaClient::connect(&frontend))).await;
+    let mut order = [0, 1, 2, 3];
+    let mut expected = Vec::new();
+    for consumer in &mut consumers {
+        order.rotate_left(1);
+        consumer.send(12, &fetch_partitions(&order, MIB, MIB).with_max_wait_ms(25_000)).await;
+        expected.push(order.map(|partition| usize::from(partition == 2)));
+    }
+    wait_until("the fetches have planned", async || frontend.metadata.plan_count() >= 2).await;
+    append_to(&frontend, 2).await;
+    for (consumer, expected) in consumers.iter_mut().zip(expected) {
+        assert_eq!(batch_counts(&consumer.receive::<FetchRequest>(12).await), expected);
+    }
+    let queries = frontend.metadata.plan_count();
+    assert!(queries <= 20, "{queries} queries, with the first of each request");
+}
+
+#[tokio::test]
 async fn idle_partitions_are_planned_once_per_second() {
     const PARTITIONS: u64 = 200;
     const FETCHES: u64 = 20;
