@@ -27,6 +27,7 @@ lint_python() {
     others=
     [[ $folder != testing/serverless ]] || others=testing/sdks:testing/faults
     [[ $folder != testing/deployments ]] || others=infra/deploy
+    [[ $folder != testing/shapes ]] || others=testing/tables
     MYPYPATH=$others mypy --config-file .ci/mypy.ini --cache-dir "$target/mypy" "${sources[@]}"
   done
 }

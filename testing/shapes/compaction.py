@@ -1,18 +1,15 @@
 """Key compaction: the measured part is the work of one worker that starts after the appends."""
 
-from collections.abc import Callable
-
-from harness.servers import Server
 from load import Load
 from measurement import COSTS, Run
 from records import MB, append, arranged, number_of, read, value
 
 CONFIG: dict[str, object] = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"}
-REMOVED = "carnax_frontend_compacted_records_total"
 # Fewer than `merge.slices`, so that no merge is due.
 SEGMENTS = 16
 VALUE_BYTES = 500
-TURNS_MAX = 3
+# How often the busy partitions may be compacted before the quiet one.
+TURNS_MAX = 2
 
 
 def start(run: Run, data_bytes: int, latency_ms: int = 0) -> None:
@@ -24,16 +21,14 @@ def compact(run: Run, replaced: int) -> None:
     """The unit is a megabyte of the topic. A run that is cut short counts in proportion to the removed records."""
     appended = run.frontend.metric("carnax_frontend_appended_bytes_total", must_exist=True) / MB
 
-    def is_compacted(worker: Server) -> Callable[[], bool]:
-        def check() -> bool:
-            removed = worker.metric(REMOVED, must_exist=True)
-            run.result.units = appended * removed / replaced
-            return removed >= replaced
-
-        return check
+    def is_compacted() -> bool:
+        removed = worker.metric("carnax_frontend_compacted_records_total", must_exist=True)
+        run.result.units = appended * removed / replaced
+        return removed >= replaced
 
     with run.measure():
-        run.wait_for("end of the compaction", is_compacted(run.start_worker()))
+        worker = run.start_worker()
+        run.wait_for("end of the compaction", is_compacted)
 
 
 def check_newest(run: Run, partition: int, keys: list[int], numbers: range) -> None:
@@ -87,8 +82,8 @@ def turns(run: Run) -> None:
     def is_decided() -> bool:
         update_all()
         run.result.units = worker.metric("carnax_frontend_compactions_total", must_exist=True)
-        run.note("turns until deleted", run.result.units / run.size)
-        return run.result.units > TURNS_MAX * run.size or not any(record["value"] for record in read(run, "quiet", 0))
+        run.note("turns until deleted", run.result.units // run.size)
+        return run.result.units >= (TURNS_MAX + 1) * run.size or not any(record["value"] for record in read(run, "quiet", 0))
 
     update_all()
     append(run, "quiet", [{"key": "0", "value": "secret"}, {"key": "0", "value": None}], per_request=1)
@@ -99,9 +94,11 @@ def turns(run: Run) -> None:
         assert number_of([*read(run, "state", partition)][-1]["value"]) == versions - 1
 
 
+# Half of the records remain, and may be written 1.5 times.
+ONE_PASS = {"read": 3 * MB, "written": 0.75 * MB}
 LOADS = [
-    Load("compaction-partitions", partitions, "MB", ("ordered", "shuffled", "skewed"), size=100, short_size=10, at_most={"read": 3 * MB, "written": 1.5 * MB}),
-    Load("compaction-keys", many_keys, "MB", ("ordered", "shuffled", "skewed"), size=200_000, at_most={"read": 3 * MB, "written": 0.75 * MB}),
+    Load("compaction-partitions", partitions, "MB", ("ordered", "shuffled", "skewed"), size=100, short_size=10, at_most=ONE_PASS),
+    Load("compaction-keys", many_keys, "MB", ("ordered", "shuffled", "skewed"), size=200_000, at_most=ONE_PASS),
     Load(
         "compaction-turns",
         turns,

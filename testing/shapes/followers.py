@@ -47,13 +47,14 @@ def of_partition(run: Run) -> None:
 def of_keys(run: Run) -> None:
     """Each follower has its own key, and all keys are in one partition."""
     keys = [number * run.size // RECORDS for number in arranged(run, RECORDS)]
-    follow(run, 1, lambda own: f"records?follow&at=earliest&key={own}", lambda number: {"key": str(keys[number])}, lambda own, number: own == keys[number])
+    path = "records?follow&at=earliest&key={}"
+    follow(run, 1, path.format, lambda number: {"key": str(keys[number])}, lambda follower, number: follower == keys[number])
 
 
 FEW_PLANS = {"plans": 10.0}
 EACH_RECORD = {"CPU µs": "each follower examines each record"}
 LOADS = [
-    Load("followers-topic", of_topic, "record", ("ordered", "shuffled", "skewed"), size=20, at_most=FEW_PLANS, reasons=EACH_RECORD),
+    Load("followers-topic", of_topic, "record", ("ordered", "shuffled", "skewed"), size=20, short_size=5, at_most=FEW_PLANS, reasons=EACH_RECORD),
     Load("followers-partition", of_partition, "record", ("ordered",), size=20, at_most=FEW_PLANS, reasons=EACH_RECORD),
     Load("followers-keys", of_keys, "record", ("ordered", "skewed"), size=20, at_most=FEW_PLANS, reasons=EACH_RECORD),
 ]

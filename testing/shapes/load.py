@@ -20,7 +20,7 @@ class Load:
     shapes: tuple[str, ...]
     # N in the full and in the short version. The short version omits a load without a size.
     size: int
-    short_size: int | None = None
+    short_size: int = 0
     at_most: dict[str, float] = field(default_factory=dict)
     at_least: dict[str, float] = field(default_factory=dict)
     # Limits of the other shapes, as multiples of the friendly one.
@@ -38,7 +38,7 @@ def exceeds(result: Result, base: Result, name: str, factor: float) -> bool:
 def violations(load: Load, result: Result, smaller: Result | None, friendly: Result | None) -> Iterator[tuple[str, str]]:
     """Yields the name of each value that is out of bounds, and a description."""
     if not result.is_complete:
-        yield "budget", "was used up"
+        yield "run", f"has failed: {result.error or 'its CPU time is over'}"
     for name, limit in load.at_most.items():
         if result.value(name) > limit:
             yield name, f"is {result.value(name):,.2f}, limit {limit:,g}"

@@ -6,9 +6,11 @@ time of all servers. A load fails if one of them grows more than 1.5 times, if i
 """
 
 import argparse
+import contextlib
 import math
 import pathlib
 import sys
+import traceback
 from collections.abc import Iterable, Iterator
 
 import clients
@@ -41,14 +43,25 @@ def print_row(shape: str, size: str, cells: Iterable[str], rest: str = "") -> No
 
 def measure(load: Load, shape: str, size: int, options: argparse.Namespace) -> Result:
     run = Run(options.programs, options.store or options.programs / "carnax-s3-test-server", shape, size, options.budget)
-    with run.cluster:
-        try:
+    try:
+        with run.cluster, contextlib.suppress(BudgetError):
             load.function(run)
-        except BudgetError:
-            run.result.is_complete = False
+            run.result.is_complete = True
+    except (AssertionError, OSError) as error:
+        traceback.print_exc()
+        run.result.error = str(error) or type(error).__name__
     facts = ", ".join(f"{name} {number(value)}" for name, value in run.result.facts.items())
-    print_row(shape, f"{size:,}", (number(run.result.value(name)) for name in COSTS), facts if run.result.is_complete else f"{facts}; cut short")
+    print_row(shape, f"{size:,}", (number(run.result.value(name)) for name in COSTS), facts if run.result.is_complete else f"{facts}; incomplete")
     return run.result
+
+
+def selected_shapes(load: Load, options: argparse.Namespace) -> list[str]:
+    """The short version has the first unfriendly shape, and the friendly one only for a comparison."""
+    if options.shapes:
+        return [shape for shape in load.shapes if shape in options.shapes.split(",")]
+    if options.short:
+        return list(load.shapes[:2] if load.relative.keys() - NOT_COUNTS else load.shapes[:2][-1:])
+    return list(load.shapes)
 
 
 def run_load(load: Load, size: int, options: argparse.Namespace) -> Iterator[str]:
@@ -56,9 +69,7 @@ def run_load(load: Load, size: int, options: argparse.Namespace) -> Iterator[str
     print(f"\n{load.name}, per {load.unit}")
     print_row("shape", "size", COSTS)
     friendly: dict[int, Result] = {}
-    for shape in load.shapes:
-        if options.shapes and shape not in options.shapes.split(","):
-            continue
+    for shape in selected_shapes(load, options):
         smaller = None
         for current in (size, size * SIZE_FACTOR):
             result = measure(load, shape, current, options)
@@ -86,12 +97,11 @@ def main() -> None:
     options = parser.parse_args()
 
     failures: list[str] = []
-    sizes = {load.name: load.short_size if options.short else load.size for load in LOADS}
-    selected = [load for load in LOADS if sizes[load.name] and any(part in load.name for part in options.only.split(","))]
+    selected = [load for load in LOADS if any(part in load.name for part in options.only.split(",")) and (load.short_size or not options.short)]
     if not selected:
         parser.error("no load has such a name")
     for load in selected:
-        failures += run_load(load, math.ceil((sizes[load.name] or 0) * options.scale), options)
+        failures += run_load(load, math.ceil((load.short_size if options.short else load.size) * options.scale), options)
     print(f"\n{len(failures)} failures", *failures, sep="\n")
     sys.exit(bool(failures))
 

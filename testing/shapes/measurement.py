@@ -33,7 +33,9 @@ class Result:
     units: float = 0
     totals: Counter[str] = field(default_factory=Counter)
     facts: dict[str, float] = field(default_factory=dict)
-    is_complete: bool = True
+    is_complete: bool = False
+    # A wrong result, or a failed request.
+    error: str | None = None
 
     def value(self, name: str) -> float:
         """A cost per unit of work, or a fact. It is not a number if the run ended before it was known."""

@@ -9,16 +9,23 @@ from records import DAY_MS, MB, append, arranged, now_ms, read_numbers, value
 
 PARTITIONS = 10
 VALUE_BYTES = 2_000
+# The status has the backlog of the last scan, which is younger than this.
+SCAN_SECONDS = 3
 # Twice `merge.slices`: a partition can have almost that many small slices, and as many merged ones.
 FEW_SLICES = {"slices per partition": 64.0}
 
 
 def merge(run: Run, partitions: int) -> None:
     """Starts a worker, and waits until no merge is due or running."""
+    last_work = time.monotonic()
 
     def is_merged() -> bool:
+        nonlocal last_work
+        asked = time.monotonic()
         [job] = (job for job in run.call("GET", "cluster/maintenance")["jobs"] if job["job"] == "merge")
-        return job["backlog"] == 0 and job.get("worker") is None
+        if job["backlog"] or job.get("worker"):
+            last_work = time.monotonic()
+        return asked - last_work > SCAN_SECONDS
 
     run.start_worker()
     run.wait_for("end of the merges", is_merged)
@@ -65,7 +72,8 @@ def held(run: Run) -> None:
     merge_and_read(run, places)
 
 
+MERGED = FEW_SLICES | {"written": 3 * MB}
 LOADS = [
-    Load("merges-plain", plain, "MB", ("ordered", "shuffled", "late", "skewed"), size=100, at_most=FEW_SLICES | {"written": 3 * MB}),
-    Load("merges-held", held, "MB", ("ordered",), size=100, at_most=FEW_SLICES | {"written": 3 * MB}),
+    Load("merges-plain", plain, "MB", ("ordered", "shuffled", "late", "skewed"), size=100, short_size=40, at_most=MERGED),
+    Load("merges-held", held, "MB", ("ordered",), size=100, short_size=40, at_most=MERGED),
 ]

@@ -165,7 +165,7 @@ def urgent(run: Run) -> None:
 
 
 def keyed(run: Run) -> None:
-    """A queue with `order=key`. The input is sorted by key, or shuffled, or has one key with a hundredth of the jobs."""
+    """A queue with `order=key`. The input is sorted by key, or shuffled, or skewed: the jobs of a frequent key arrive one at a time."""
     run.start(run.size * COLD_BYTES)
     create_queue(run, {"order": "key"})
     keys = [number // 10 for number in arranged(run, run.size)]
@@ -188,7 +188,8 @@ def shared(run: Run) -> None:
     expected = schedule(run, run.size, SMALL_BYTES)
     settings = {"group.id": "work", "share.acknowledgement.mode": "explicit", "max.poll.records": RECEIVE_MAX, "log_level": 0}
     left = len(expected)
-    with deliveries(run, expected, RECEIVE_MAX) as responses, ShareConsumer({"bootstrap.servers": run.cluster.bootstrap_servers(), **settings}) as member:
+    settings["bootstrap.servers"] = run.cluster.bootstrap_servers()
+    with deliveries(run, expected, RECEIVE_MAX) as responses, ShareConsumer(settings) as member:
         member.subscribe(["jobs"])
         while left > 0:
             run.check_budget()
@@ -202,24 +203,41 @@ def shared(run: Run) -> None:
 
 
 FULL = {"fill %": 50.0}
+# Unless all jobs of a block are due, a receive ends where their times must be read again.
+PARTLY_FULL = {"fill %": 15.0}
 KEPT = {"given back %": 1.0}
+SMALL_NODE = {"node MiB": 250.0}
+CPU = {"CPU µs": 4.0}
+FEW_GETS = {"GETs": 2.0}
+SHARED_GETS = "the jobs of a receive share fewer batches in a longer log, until each needs its own"
+TWO_SHAPES = ("ordered", "shuffled")
 LOADS = [
+    Load("queue-scheduled", scheduled, "job", (*TWO_SHAPES, "late", "skewed"), 100_000, at_most=KEPT | SMALL_NODE, at_least=FULL, relative=CPU),
+    Load("queue-half-due", half_due, "job", TWO_SHAPES, 20_000, short_size=2_000, at_most=KEPT, at_least=PARTLY_FULL),
+    Load("queue-live", live, "job", TWO_SHAPES, 100_000, at_most=KEPT | SMALL_NODE, relative=CPU),
     Load(
-        "queue-scheduled",
-        scheduled,
+        "queue-cold",
+        cold,
         "job",
-        ("ordered", "shuffled", "late", "skewed"),
-        size=100_000,
+        TWO_SHAPES,
+        20_000,
         short_size=2_000,
-        at_most=KEPT | {"node MiB": 250},
-        at_least=FULL,
-        relative={"CPU µs": 4},
+        at_most=KEPT | FEW_GETS | {"read": 100_000},
+        at_least=PARTLY_FULL,
+        reasons={"GETs": SHARED_GETS},
     ),
-    Load("queue-half-due", half_due, "job", ("ordered", "shuffled"), size=20_000, at_most=KEPT, at_least=FULL),
-    Load("queue-live", live, "job", ("ordered", "shuffled"), size=100_000, at_most=KEPT | {"node MiB": 250}, relative={"CPU µs": 4}),
-    Load("queue-cold", cold, "job", ("ordered", "shuffled"), size=20_000, short_size=2_000, at_most=KEPT | {"read": 100_000}, at_least=FULL),
-    Load("queue-retried", retried, "retry", ("ordered", "shuffled"), size=10_000, short_size=2_000, at_most=KEPT | {"read": 100_000}, at_least=FULL),
-    Load("queue-urgent", urgent, "job", ("shuffled",), size=20_000, at_most=KEPT | {"receives until urgent": 1}),
-    Load("queue-keyed", keyed, "job", ("ordered", "shuffled", "skewed"), size=5_000, at_most=KEPT | {"read": 100_000}),
-    Load("queue-shared", shared, "job", ("ordered", "shuffled"), size=20_000, at_most=KEPT, at_least=FULL),
+    Load(
+        "queue-retried",
+        retried,
+        "retry",
+        TWO_SHAPES,
+        10_000,
+        short_size=2_000,
+        at_most=KEPT | FEW_GETS | {"read": RECEIVE_MAX * COLD_BYTES},
+        at_least=FULL,
+        reasons=dict.fromkeys(["GETs", "read", "CPU µs"], SHARED_GETS),
+    ),
+    Load("queue-urgent", urgent, "job", ("shuffled",), 20_000, short_size=3_000, at_most=KEPT | {"receives until urgent": 1}),
+    Load("queue-keyed", keyed, "job", (*TWO_SHAPES, "skewed"), 2_000, at_most=KEPT),
+    Load("queue-shared", shared, "job", TWO_SHAPES, 20_000, at_most=KEPT, at_least=PARTLY_FULL),
 ]

@@ -5,7 +5,6 @@ import pathlib
 import sys
 import time
 from collections import Counter
-from typing import Any
 
 from load import Load
 from measurement import Run
@@ -14,8 +13,6 @@ from records import DAY_MS, Record, append, arranged, now_ms, value
 VALUE_BYTES = 40
 UPDATES = 500
 EXPORT_ROWS = 2_000
-# It also is the time after which deleted rows are purged.
-GRACE_MS = 2_000
 QUIET_SECONDS = 5
 
 
@@ -29,12 +26,10 @@ def export(run: Run) -> None:
 
 
 def wait_until_quiet(run: Run) -> None:
-    versions: list[Any] = [None]
-
     def is_unchanged() -> bool:
-        versions.append(run.call("GET", "tables/events")["version"])
+        version = run.call("GET", "tables/events")["version"]
         time.sleep(QUIET_SECONDS)
-        return bool(run.call("GET", "tables/events")["version"] == versions[-1])
+        return bool(run.call("GET", "tables/events")["version"] == version)
 
     run.wait_for("end of the work on the table", is_unchanged)
 
@@ -46,18 +41,19 @@ def check_rows(run: Run, expected: list[int]) -> None:
 
     store = run.cluster.settings
     bucket = store["AWS_ENDPOINT_URL_S3"], store["CARNAX_OBJECT_STORE"].removeprefix("s3://")
-    access = engines.Access(f"http://{run.frontend.http_address}/iceberg", "none", *bucket, store["AWS_ACCESS_KEY_ID"], store["AWS_SECRET_ACCESS_KEY"])
+    keys = store["AWS_ACCESS_KEY_ID"], store["AWS_SECRET_ACCESS_KEY"]
+    access = engines.Access(f"http://{run.frontend.http_address}/iceberg", "no token", *bucket, *keys)
     engines.use_only_test_store(access)
     actual = Counter(found["number"] for found in engines.DuckDB(access).rows("events", ["number"]))
     lost, surplus = Counter(expected) - actual, actual - Counter(expected)
     assert not lost and not surplus, f"lost rows: {lost.most_common(5)}, surplus rows: {surplus.most_common(5)}"
 
 
-def keyed(run: Run) -> None:
-    """A table with one row per key gets the same few updates at both sizes."""
+def keyed(run: Run, purge_after_ms: int = DAY_MS) -> None:
+    """A table with one row per key gets the same few updates at both sizes. The log is not compacted meanwhile."""
     run.start(run.size * VALUE_BYTES)
-    run.configure({"table.grace.ms": GRACE_MS})
-    run.create_topic("events", 4, {"table.mode": "columns", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1", "min.compaction.lag.ms": DAY_MS})
+    run.configure({"table.grace.ms": purge_after_ms})
+    run.create_topic("events", 4, {"table.mode": "columns", "cleanup.policy": "compact", "min.compaction.lag.ms": DAY_MS})
     append(run, "events", ({"key": str(key), "value": row(key)} for key in range(run.size)), per_request=25_000)
     export(run)
     run.start_worker()
@@ -72,27 +68,59 @@ def keyed(run: Run) -> None:
     check_rows(run, list(newest.values()))
 
 
+def purged(run: Run) -> None:
+    keyed(run, purge_after_ms=2_000)
+
+
 def hourly(run: Run) -> None:
-    """A table with hourly partitions. A twentieth of the rows is late by up to three days. The size is the number of exports."""
+    """A table with hourly partitions. A twentieth of the rows is late by up to three days. The size is the number of exports after the first."""
 
     def record(number: int) -> Record:
         is_late = run.shape == "late" and run.random.random() < 0.05
         return {"value": row(number), "timestamp": now - is_late * run.random.randrange(3 * DAY_MS)}
 
+    def export_part(part: int) -> None:
+        append(run, "events", map(record, range(part * EXPORT_ROWS, (part + 1) * EXPORT_ROWS)), per_request=EXPORT_ROWS)
+        export(run)
+
     now = now_ms()
     run.start(run.size * EXPORT_ROWS * VALUE_BYTES)
     run.create_topic("events", 4, {"table.mode": "columns", "table.partition": "hour"})
     run.start_worker()
+    export_part(0)
     with run.measure():
-        for first in range(0, run.size * EXPORT_ROWS, EXPORT_ROWS):
-            append(run, "events", map(record, range(first, first + EXPORT_ROWS)), per_request=EXPORT_ROWS)
-            export(run)
+        for part in range(1, run.size + 1):
+            export_part(part)
             run.result.units += 1
         wait_until_quiet(run)
-    check_rows(run, list(range(run.size * EXPORT_ROWS)))
+    check_rows(run, list(range((run.size + 1) * EXPORT_ROWS)))
 
 
 LOADS = [
-    Load("tables-keyed", keyed, "update", ("ordered", "shuffled", "skewed"), size=50_000),
-    Load("tables-hourly", hourly, "export", ("ordered", "late"), size=10, relative={"PUTs": 2}),
+    Load(
+        "tables-keyed",
+        keyed,
+        "update",
+        ("ordered", "shuffled", "skewed"),
+        size=50_000,
+        reasons={"read": "an export reads the key index, which has 16 bytes for each row, around the changed keys"},
+    ),
+    Load(
+        "tables-purge",
+        purged,
+        "update",
+        ("shuffled",),
+        size=50_000,
+        reasons=dict.fromkeys(["read", "written", "CPU µs"], "an old value has a deadline, so its whole file of up to 64 MiB is copied"),
+    ),
+    Load(
+        "tables-hourly",
+        hourly,
+        "export",
+        ("ordered", "late"),
+        size=10,
+        short_size=1,
+        relative={"PUTs": 2},
+        reasons=dict.fromkeys(["GETs", "read", "written", "CPU µs"], "each further level of merges copies the rows once more"),
+    ),
 ]
