@@ -213,6 +213,13 @@ def test_merges(case: str) -> None:
     run("testing/merges/wide_rounds.py", PROGRAMS, *case.split(), *released)
 
 
+@cases("--short", long=[f"--only {feature}" for feature in ["queue", "compaction", "merges", "followers", "tables", "transactions", "clients"]])
+def test_shapes(case: str) -> None:
+    """Checks that the costs of each feature follow its work, at two sizes and with shuffled, late and skewed input."""
+    need_modules(*KAFKA_CLIENTS, *QUERY_ENGINES)
+    run("testing/shapes/main.py", PROGRAMS, *case.split(), seconds=7200)
+
+
 def test_schemas() -> None:
     """Tests the schema registry with real serializers."""
     run("testing/schemas/run.sh")
