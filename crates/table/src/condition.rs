@@ -1,6 +1,7 @@
 //! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
 
 use crate::columns::Pin;
+use crate::keyed::KeyKind;
 use crate::stop::Stop;
 use crate::table::Table;
 
@@ -24,6 +25,20 @@ impl Table {
         doubts.extend(self.value_doubts(topic, pins));
         doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
         doubts
+    }
+
+    /// Whether the table of a compacted topic with so many partitions may have lost rows to
+    /// [seeded hashes](KeyKind::SeededBytes).
+    pub fn has_confused_keys(&self, partitions: usize) -> bool {
+        let mut manifests = self.progress.manifests.iter();
+        self.progress.has_confused_keys
+            || partitions > 1
+                && manifests.any(|manifest| manifest.contents.is_indexed_for(KeyKind::SeededBytes))
+    }
+
+    /// Keeps that doubt when the files with such hashes are gone. A rebuild ends it.
+    pub fn note_confused_keys(&mut self) {
+        self.progress.has_confused_keys = true;
     }
 
     /// The record at which the export has stopped.

@@ -13,7 +13,7 @@ use parquet::file::reader::{FileReader, SerializedFileReader};
 
 use crate::columns::Column;
 use crate::error::Error;
-use crate::keyed::index::{KeyHash, RowId};
+use crate::keyed::index::{KeyHash, KeyKind, RowId};
 use crate::run::{Run, Totals};
 use crate::scalar::{Levels, Scalar};
 
@@ -64,8 +64,8 @@ impl StoredRow {
     }
 
     /// The hash for a compacted topic.
-    pub fn key_hash(&self) -> Option<KeyHash> {
-        self.key.as_ref().map(|key| KeyHash::in_partition(self.partition, key))
+    pub fn key_hash(&self, kind: KeyKind) -> Option<KeyHash> {
+        self.key.as_ref().map(|key| KeyHash::of(kind, self.partition, key))
     }
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::columns::Column;
 use crate::failure::Failure;
-use crate::keyed::index::{Copied, KeyIndex};
+use crate::keyed::index::{Copied, KeyIndex, KeyKind};
 use crate::limits::{MANIFEST_FILES_MAX, RUN_FILE_BYTES_MAX, RUN_RECORD_BYTES_MAX};
 use crate::period::{Partitioning, Periods};
 
@@ -54,6 +54,11 @@ impl Run {
     /// `None` unless it was written for a table with keys, from feature level 13 on.
     pub fn key_index(&self) -> Option<KeyIndex> {
         Some(KeyIndex { start: self.file.contents.key_index?, rows: self.totals().rows })
+    }
+
+    /// Its key index, if that has the hashes of this kind.
+    pub fn key_index_for(&self, kind: KeyKind) -> Option<KeyIndex> {
+        self.key_index().filter(|_| self.file.contents.is_indexed_for(kind))
     }
 
     /// Whether it may have rows of a partition.
@@ -156,6 +161,9 @@ pub(crate) struct Contents {
     /// The first byte of the key index. For several files, it only shows whether all have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_index: Option<u64>,
+    /// Whether the key index has the hashes of [`KeyKind::Bytes`]; for several files, whether all have them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hashes_partition: bool,
     /// The earliest time from which the deadline of a purge counts; set only for delete files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_ms: Option<i64>,
@@ -165,6 +173,10 @@ impl Contents {
     /// Iceberg's number for data (0) or position deletes (1).
     pub(crate) fn content(&self) -> i64 {
         self.deleted_ms.is_some().into()
+    }
+
+    pub(crate) fn is_indexed_for(&self, kind: KeyKind) -> bool {
+        self.key_index.is_some() && self.hashes_partition == (kind == KeyKind::Bytes)
     }
 
     pub(crate) fn partitioning(&self) -> Partitioning {
@@ -193,6 +205,7 @@ impl Contents {
             retained_from_ms: i64::MAX,
             periods: None,
             key_index: None,
+            hashes_partition: false,
             deleted_ms: None,
         };
         all.into_iter().fold(none, |sum, next| Self {
@@ -203,6 +216,7 @@ impl Contents {
             retained_from_ms: sum.retained_from_ms.min(next.retained_from_ms),
             periods: sum.periods.into_iter().chain(next.periods).reduce(Periods::union),
             key_index: if sum.totals.files == 0 { next.key_index } else { sum.key_index.min(next.key_index) },
+            hashes_partition: next.hashes_partition && (sum.totals.files == 0 || sum.hashes_partition),
             deleted_ms: sum.deleted_ms.into_iter().chain(next.deleted_ms).min(),
         })
     }

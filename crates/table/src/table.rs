@@ -58,6 +58,9 @@ pub(crate) struct Progress {
     /// Whether new manifests have the sizes of columns.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_sizes: bool,
+    /// Whether [seeded hashes](crate::KeyKind::SeededBytes) may have cost it rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_confused_keys: bool,
     #[serde(skip)]
     pub lineage: Option<Lineage>,
     #[serde(skip)]

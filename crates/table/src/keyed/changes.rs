@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::capture::{Capture, Verdict};
 use super::event::{Event, RecordId};
-use super::index::KeyHash;
+use super::index::{KeyHash, KeyKind};
 use super::source::Refusal;
 use crate::record::Operation;
 
@@ -22,6 +22,8 @@ pub enum Donor {
 pub struct Changes {
     /// `None` without change data capture.
     pub capture: Option<Capture>,
+    /// How keys are compared without it.
+    pub kind: KeyKind,
     /// Whether all earlier rows are removed.
     pub is_truncated: bool,
     /// `None` if the key is deleted.
@@ -47,7 +49,7 @@ impl Changes {
     pub fn apply(&mut self, event: &Event) -> Result<bool, Refusal> {
         let key = event.key.as_ref().map(|key| match self.capture {
             Some(_) => KeyHash::of_identity(key),
-            None => KeyHash::in_partition(event.id.0, key),
+            None => KeyHash::of(self.kind, event.id.0, key),
         });
         if let Some(capture) = &mut self.capture {
             match capture.admit(event, key, |key| self.newest.get(key).map(Option::is_some))? {

@@ -15,7 +15,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 
 use super::failed_rows::FailedRows;
-use super::index::{Copied, RowId};
+use super::index::{Copied, KeyKind, RowId};
 use crate::change::Change;
 use crate::error::Error;
 use crate::failure::Failure;
@@ -215,8 +215,8 @@ impl Table {
     }
 
     /// For a table with keys, the earliest time of a deletion; 0 if a data file still needs its key index.
-    pub fn needs_purge_since_ms(&self) -> Option<i64> {
-        if self.progress.manifests.iter().any(|manifest| manifest.contents.key_index.is_none()) {
+    pub fn needs_purge_since_ms(&self, kind: KeyKind) -> Option<i64> {
+        if self.progress.manifests.iter().any(|manifest| !manifest.contents.is_indexed_for(kind)) {
             return Some(0);
         }
         self.progress.deletes.iter().filter_map(|manifest| manifest.contents.deleted_ms).min()

@@ -27,10 +27,14 @@ const SPAN_ENTRIES_MAX: usize = 10_000;
 pub struct KeyHash([u32; 3]);
 
 /// Which records have the same key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum KeyKind {
     /// Keys with the same bytes in one partition, as in key compaction.
+    #[default]
     Bytes,
+    /// The same with the hash of versions 0.4 and 0.5, whose seed is the partition. XXH3 only XORs its seed into a short key,
+    /// so similar keys of different partitions can have the same hash.
+    SeededBytes,
     /// Keys with the same [identity](crate::Record::identity) in any partition.
     Decoded,
 }
@@ -58,12 +62,25 @@ pub struct Copied {
 impl KeyHash {
     /// The hash for [`KeyKind::Bytes`].
     pub fn in_partition(partition: u32, key: &[u8]) -> Self {
-        let hash = key_hash(partition.into(), key);
-        Self([(hash >> 64) as u32, (hash >> 32) as u32, hash as u32])
+        Self::seeded(0, &[&partition.to_be_bytes(), key].concat())
+    }
+
+    /// `key` is the identity if keys are decoded.
+    pub(crate) fn of(kind: KeyKind, partition: u32, key: &[u8]) -> Self {
+        match kind {
+            KeyKind::Bytes => Self::in_partition(partition, key),
+            KeyKind::SeededBytes => Self::seeded(partition, key),
+            KeyKind::Decoded => Self::of_identity(key),
+        }
     }
 
     pub(crate) fn of_identity(identity: &[u8]) -> Self {
-        Self::in_partition(u32::MAX, identity)
+        Self::seeded(u32::MAX, identity)
+    }
+
+    fn seeded(seed: u32, bytes: &[u8]) -> Self {
+        let hash = key_hash(seed.into(), bytes);
+        Self([(hash >> 64) as u32, (hash >> 32) as u32, hash as u32])
     }
 }
 
@@ -175,7 +192,27 @@ fn decode(prefixes: &[u8], entries: &[u8]) -> impl Iterator<Item = (RowId, KeyHa
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    #[test]
+    fn keys_that_differ_in_two_bytes_have_different_hashes_in_all_partitions() {
+        for length in 1..=17 {
+            let mut keys = BTreeSet::new();
+            for (position, digits) in
+                (0..length).flat_map(|position| (0..16).map(move |digits| (position, digits)))
+            {
+                let mut key = vec![b'0'; length];
+                key[0] += digits / 4;
+                key[position] += digits % 4;
+                keys.extend((0..8).map(|partition| (partition, key.clone())));
+            }
+            let hashes: BTreeSet<_> =
+                keys.iter().map(|(partition, key)| KeyHash::in_partition(*partition, key)).collect();
+            assert_eq!(hashes.len(), keys.len(), "{length} bytes");
+        }
+    }
 
     #[test]
     fn keys_with_equal_prefixes_are_told_apart_also_at_the_end_of_a_span() {

@@ -132,6 +132,7 @@ impl PartitionedWriter {
             Entry::Vacant(place) => {
                 let mut file = Writer::new(&self.columns)?;
                 file.contents.periods = period;
+                file.contents.hashes_partition = self.keys == Some(KeyKind::Bytes);
                 file.index = self.keys.map(IndexWriter::new);
                 place.insert(file)
             }

@@ -126,6 +126,9 @@ impl Tables {
             if plan.is_cdc && plan.config.retention.is_some() {
                 version.table.note_expiry();
             }
+            if plan.has_confused_keys(table) {
+                version.table.note_confused_keys();
+            }
             version.table.set_stop(pending_stop(table, &offsets).cloned());
             Ok((version.table.to_json(), version))
         });
@@ -142,9 +145,9 @@ impl Tables {
         }
         upload.flush(plan).await?;
 
-        if plan.keys().is_some() {
+        if let Some(kind) = plan.keys() {
             // Plans return it as `needs_purge_since`: the released type cannot get a further field.
-            schedule.not_before = table.needs_purge_since_ms().map(Timestamp::from_millis);
+            schedule.not_before = table.needs_purge_since_ms(kind).map(Timestamp::from_millis);
         }
         let schedule = TableSchedule {
             needs_merge: table.rewrite().is_some()

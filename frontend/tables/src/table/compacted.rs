@@ -17,7 +17,7 @@ use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_log::fetch::newest::NewestOffsets;
 use carnax_rpc::TablePartition;
-use carnax_table::{Change, KeyHash, OffsetRange, Reason, RecordId, Run, StoredRow, Table};
+use carnax_table::{Change, KeyHash, KeyKind, OffsetRange, Reason, RecordId, Run, StoredRow, Table};
 
 use super::commit::{Outcome, Progress, contended};
 use super::convert::{Converter, Selection};
@@ -97,7 +97,8 @@ impl Tables {
         let mut rest = plan.backlog();
         while !rest.is_empty() && !current.is_empty() {
             let keys = self.next_keys(plan, &mut rest, erases).await?;
-            let matches = |row: &StoredRow| row.key_hash().is_some_and(|key| keys.contains(&key));
+            let matches =
+                |row: &StoredRow| row.key_hash(KeyKind::Bytes).is_some_and(|key| keys.contains(&key));
             for run in current {
                 if !keys.is_empty() && self.has_match(plan, &run, &matches).await? {
                     self.copy_without(&run, &matches, &mut output).await?;

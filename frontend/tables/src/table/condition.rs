@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TableMode;
 use carnax_rpc::{TableFault, TableSummary};
@@ -61,6 +62,7 @@ impl Tables {
         let published = self.metadata(plan, plan.table.published).await?;
         let stop = cause_of_stop(plan, &exported, is_readable);
         let mut doubts = published.doubts(plan.topic.name.as_str(), &plan.pins);
+        doubts.extend(confused_keys(plan, &published));
         doubts.extend(skipped_records(plan, &published));
         let state = match &stop {
             Some(_) => TableState::Stopped,
@@ -86,6 +88,9 @@ pub(super) fn fault(plan: &Plan, table: &Table) -> Option<TableFault> {
         Some(TableFault::Stopped)
     } else if !table.doubts(plan.topic.name.as_str(), &plan.pins).is_empty() {
         Some(TableFault::Uncertain)
+    } else if plan.has_confused_keys(table) {
+        // An alert could not end if the rebuild is no option.
+        Some(if has_whole_log(plan) { TableFault::Uncertain } else { TableFault::Skipped })
     } else {
         skipped_records(plan, table).map(|_| TableFault::Skipped)
     }
@@ -122,6 +127,23 @@ fn cause_of_stop(plan: &Plan, table: &Table, is_readable: bool) -> Option<Doubt>
         None => return None,
     };
     Some(Doubt { kind, column: None, message, repair })
+}
+
+fn confused_keys(plan: &Plan, table: &Table) -> Option<Doubt> {
+    plan.has_confused_keys(table).then(|| {
+        let warning = if has_whole_log(plan) { "" } else { "; it drops the rows of deleted records, so try --dry-run first" };
+        Doubt {
+            kind: "confused_keys",
+            column: None,
+            message: "rows may be missing: below feature level 15, a short key could replace a similar one of another partition".to_owned(),
+            repair: format!("run `carnax table rebuild {}`{warning}", plan.topic.name),
+        }
+    })
+}
+
+/// Whether neither retention nor a trim has deleted records.
+fn has_whole_log(plan: &Plan) -> bool {
+    plan.partitions.iter().all(|partition| partition.log_start == Offset::ZERO)
 }
 
 /// With change data capture, skipped offsets are among the doubts of the table.

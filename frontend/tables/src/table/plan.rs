@@ -115,8 +115,21 @@ impl Plan {
 
     /// `None` unless the table has key indexes and position deletes.
     pub(super) fn keys(&self) -> Option<KeyKind> {
-        let kind = if self.is_cdc { KeyKind::Decoded } else { KeyKind::Bytes };
-        (self.compacted && self.is_upgraded()).then_some(kind)
+        (self.compacted && self.is_upgraded()).then(|| self.key_kind())
+    }
+
+    /// Frontends of version 0.5 would not find the rows in an index with other hashes than theirs.
+    pub(super) fn key_kind(&self) -> KeyKind {
+        match (self.is_cdc, self.level >= level::V0_6) {
+            (true, _) => KeyKind::Decoded,
+            (false, true) => KeyKind::Bytes,
+            (false, false) => KeyKind::SeededBytes,
+        }
+    }
+
+    /// Whether a table may have lost rows to the former hash. Below level 15, a rebuild would not help.
+    pub(super) fn has_confused_keys(&self, table: &Table) -> bool {
+        self.keys() == Some(KeyKind::Bytes) && table.has_confused_keys(self.partitions.len())
     }
 
     /// For a table with [keys](Self::keys): since when its data files contain deleted rows.

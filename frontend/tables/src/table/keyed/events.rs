@@ -12,7 +12,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::FetchFrom;
-use carnax_table::{Capture, Changes, Event, EventReader, KeyKind, OffsetRange, PartitionState, Table};
+use carnax_table::{Capture, Changes, Event, EventReader, OffsetRange, PartitionState, Table};
 
 use crate::table::convert::{Converter, Selection, TIME_CHECK_RECORDS};
 use crate::table::plan::Plan;
@@ -47,7 +47,7 @@ impl<'a, 'b> Events<'a, 'b> {
             (unread.partition, Queue { start: unread.start, events: VecDeque::new(), unread })
         };
         converter.selection = Selection::Events;
-        let reader = EventReader::new(if plan.is_cdc { KeyKind::Decoded } else { KeyKind::Bytes });
+        let reader = EventReader::new(plan.key_kind());
         Self {
             tables,
             plan,
@@ -66,6 +66,7 @@ impl<'a, 'b> Events<'a, 'b> {
         is_late: IsLate<'_>,
     ) -> Result<(Changes, Vec<OffsetRange>), Problem> {
         let mut changes = Changes::new(self.plan.is_cdc.then(|| capture(self.plan, table)));
+        changes.kind = self.plan.key_kind();
         let mut backlog = self.plan.backlog();
         // If there is no time for all, each partition gets its turn as its backlog grows.
         backlog.sort_by_key(|range| Reverse(range.end - range.start));

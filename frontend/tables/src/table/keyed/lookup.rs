@@ -37,7 +37,7 @@ impl Tables {
             is_overtaken && table.was_complete() || self.bugs.makes(DeliberateBug::RebuildFromExpiredRecords);
         let (mut found, mut lookups) = (Vec::new(), Vec::new());
         for run in runs {
-            match run.key_index().filter(|_| plan.is_cdc || !must_scan) {
+            match run.key_index_for(plan.key_kind()).filter(|_| plan.is_cdc || !must_scan) {
                 Some(index) => lookups.push(self.look_up(plan, run, index, keys)),
                 None => found.push(self.scan(plan, run, keys).await?),
             }
@@ -77,7 +77,9 @@ impl Tables {
             compute(|| {
                 for row in &group.rows {
                     let is_gone = gone.contains(&(row.partition, row.offset));
-                    let key = row.key_hash().filter(|key| is_gone || keys.binary_search(key).is_ok());
+                    let key = row
+                        .key_hash(plan.key_kind())
+                        .filter(|key| is_gone || keys.binary_search(key).is_ok());
                     rows.extend(key.map(|key| (row.id(), key)));
                 }
             });

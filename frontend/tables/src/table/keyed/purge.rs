@@ -1,5 +1,5 @@
 //! A position delete erases nothing, so workers copy data files without their deleted rows. The copy of an old file also gets
-//! a key index.
+//! a current key index.
 
 use carnax_core::problem::Problem;
 use carnax_table::limits::{RUN_FILE_BYTES_MAX, RUN_RECORD_BYTES_MAX};
@@ -36,8 +36,9 @@ impl Tables {
     async fn purge_some(&self, plan: &Plan, until_ms: i64, is_late: IsLate<'_>) -> Result<(), Problem> {
         let table = self.metadata(plan, plan.table.version).await?;
         let deletes = self.files.deletes(plan.table.id, &table).await?;
-        let since_ms =
-            |run: &Run| run.key_index().map_or(0, |_| deletes.since_ms(run.path()).unwrap_or(i64::MAX));
+        let since_ms = |run: &Run| {
+            run.key_index_for(plan.key_kind()).map_or(0, |_| deletes.since_ms(run.path()).unwrap_or(i64::MAX))
+        };
         let mut due = self.files.cached_runs(plan.table.id, &table).await?;
         due.retain(|run| since_ms(run) <= until_ms);
         due.sort_by_cached_key(since_ms);

@@ -203,6 +203,55 @@ async fn a_row_that_is_deleted_during_a_purge_does_not_return() {
     assert_eq!(stored_numbers(&frontend).await, json!([2]));
 }
 
+/// With the partition as the seed of their hash, many of these keys collide.
+async fn put_similar_keys(frontend: &Frontend, partition: i64, added: i64) {
+    let record = |n: i64| {
+        let value = json!({"n": added + partition * 100 + n}).to_string();
+        json!({"partition": partition, "key": format!("{}000{}", n / 10, n % 10), "value": value})
+    };
+    append(frontend, (0..100).map(record).collect()).await;
+}
+
+#[tokio::test]
+async fn similar_keys_of_different_partitions_have_their_own_rows() {
+    let frontend = start_with_table(json!({"cleanup.policy": "compact"})).await;
+    put_similar_keys(&frontend, 0, 0).await;
+    put_similar_keys(&frontend, 1, 0).await;
+    assert_eq!(numbers(&frontend).await, Vec::from_iter(0..200));
+    put_similar_keys(&frontend, 0, 200).await;
+    assert_eq!(numbers(&frontend).await, Vec::from_iter(100..300));
+    assert_eq!(describe(&frontend).await["condition"]["state"], "complete");
+
+    configure(&frontend, "table.mode", "off").await;
+    put(&frontend, "10001", None).await;
+    sweep(&frontend).await;
+    assert_eq!(numbers(&frontend).await, Vec::from_iter((100..300).filter(|n| *n != 211)));
+}
+
+#[tokio::test]
+async fn a_table_with_the_former_hash_goes_on_and_is_uncertain_until_its_rebuild() {
+    let frontend = start_with_table(json!({"cleanup.policy": "compact"})).await;
+    frontend.metadata.report_level(14);
+    put_similar_keys(&frontend, 0, 0).await;
+    load(&frontend).await;
+    put_similar_keys(&frontend, 1, 0).await;
+    assert!(numbers(&frontend).await.len() < 200, "as in version 0.5");
+
+    frontend.metadata.report_level(15);
+    assert_eq!(describe(&frontend).await["condition"]["causes"][0]["kind"], "confused_keys");
+    for added in [200, 400] {
+        put_similar_keys(&frontend, 0, added).await;
+        assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(added..added + 100)));
+        work_after(&frontend, Duration::ZERO).await;
+        assert_eq!(describe(&frontend).await["condition"]["state"], "uncertain");
+    }
+    assert_eq!(frontend.get("/v1/tables").await.ok()["tables"][0]["state"], "uncertain");
+
+    assert!(frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.status.is_success());
+    assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(400..500)));
+    assert_eq!(describe(&frontend).await["condition"]["state"], "complete");
+}
+
 #[tokio::test]
 async fn a_table_gets_delete_files_and_key_indexes_only_after_the_upgrade() {
     let frontend = start_with_table(json!({"cleanup.policy": "compact"})).await;
