@@ -118,6 +118,12 @@ impl Log {
         }
     }
 
+    /// The number of records that go within `delete.grace.ms`, and are not worth a merge.
+    fn expiring_soon(&self) -> usize {
+        let now = self.writer.cluster.now;
+        self.removals.iter().filter(|time| (now..now + 15 * MINUTE).contains(time)).count()
+    }
+
     fn expire(&mut self) {
         for _ in 0..80 {
             self.writer.wait(RETENTION / 64);
@@ -157,7 +163,7 @@ proptest! {
     ) {
         let mut log = Log::write(&delays, interval);
         let slices = slice_count(&log.writer.cluster);
-        prop_assert!(slices <= 64, "{slices} slices");
+        prop_assert!(slices <= 64 + log.expiring_soon(), "{slices} slices");
         prop_assert!(log.merger.rewrites_max() <= 3);
         log.expire();
     }
