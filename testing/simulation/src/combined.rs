@@ -17,6 +17,7 @@ mod greedy;
 mod guest;
 mod inspector;
 mod merged;
+mod once;
 mod recreated;
 mod redrive;
 mod scheduled;
@@ -94,6 +95,9 @@ impl CombinedRun {
         }
         if features.has_cancellations {
             clients.add(cancelled::run(client.clone(), seeds.next(), recorder.clone()));
+        }
+        if features.has_once_keys {
+            clients.add(once::run(client.clone(), seeds.next(), recorder.clone()));
         }
         if features.has_mirror {
             clients.add(mirror::run(seeds.next(), recorder.clone()));

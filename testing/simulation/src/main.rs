@@ -65,7 +65,7 @@ struct Arguments {
     failures: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 38] = [
+const BUGS: [(&str, Bug); 40] = [
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
     ("compaction-loses-newest", Bug::Frontend(FrontendBug::CompactionLosesNewest)),
     ("forget-duplicates", Bug::State(StateBug::ForgetDuplicates)),
@@ -103,6 +103,8 @@ const BUGS: [(&str, Bug); 38] = [
     ("keep-dead-bytes", Bug::State(StateBug::KeepDeadBytes)),
     ("leak-dead-letters", Bug::State(StateBug::LeakDeadLetters)),
     ("queues-share-one-limit", Bug::State(StateBug::QueuesShareOneLimit)),
+    ("dead-job-frees-key", Bug::State(StateBug::DeadJobFreesKey)),
+    ("redrive-loses-id", Bug::State(StateBug::RedriveLosesId)),
     ("rebuild-from-expired-records", Bug::Frontend(FrontendBug::RebuildFromExpiredRecords)),
 ];
 

@@ -202,7 +202,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 40] = [
+const BUGS: [Bug; 42] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -258,6 +258,14 @@ const BUGS: [Bug; 40] = [
     Bug { first_seed: 15_000_004, ..bug_with("leak-dead-letters", "access", "tokens") },
     Bug { first_seed: 15_000_119, ..bug_with("queues-share-one-limit", "limits", "full-queues") },
     Bug { first_seed: 15_000_024, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
+    Bug {
+        first_seed: 23_000_070,
+        ..bug_with("dead-job-frees-key", "the simulation did not end: once keys", "once-keys")
+    },
+    Bug {
+        first_seed: 23_000_000,
+        ..bug_with("redrive-loses-id", "the simulation did not end: job ids", "once-keys")
+    },
     Bug { first_seed: 17_000_160, ..bug_with("trust-forwarded-writes", "mirrors", "mirrors") },
     Bug { first_seed: 17_000_024, ..bug_with("skip-conditions", "mirrors", "mirrors") },
 ];
@@ -331,6 +339,11 @@ fn slow_selected_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_
 fn slow_cancelled_jobs_have_no_result_and_the_others_have_one() {
     let seeds = (20_000_000..).filter(|seed| carnax_simulation::Feature::Redrives.is_in(*seed));
     run_selected(&seeds.take(3).collect::<Vec<_>>(), &[], &["runs with cancellations"]);
+}
+
+#[test]
+fn jobs_keep_their_ids_and_once_keys_through_death_and_redrive() {
+    run_selected(&[23_000_000], &[], &["redrives with once keys", "once keys taken again"]);
 }
 
 #[test]

@@ -26,6 +26,8 @@ const CROWDED_SEEDS: u64 = 19_000_000;
 const CANCEL_SEEDS: u64 = 20_000_000;
 /// From this seed on, three of ten combined seeds have settings for wide merge rounds.
 const WIDE_SEEDS: u64 = 21_000_000;
+/// From this seed on, half of those with redrives also have jobs with once keys.
+const ONCE_SEEDS: u64 = 23_000_000;
 /// The limit of unfinished messages in all queues.
 pub(crate) const UNFINISHED_TOTAL_MAX: u64 = 200;
 
@@ -53,6 +55,8 @@ pub(crate) struct Combined {
     pub(crate) has_redrives: bool,
     /// Whether the jobs of another queue are cancelled and rescheduled.
     pub(crate) has_cancellations: bool,
+    /// Whether the jobs of another queue have once keys, and die on their way.
+    pub(crate) has_once_keys: bool,
     /// Whether a topic moves here from a second cluster.
     pub(crate) has_mirror: bool,
     /// Whether the seed goes on until no object contains an erased value.
@@ -166,6 +170,8 @@ impl Combined {
             Threshold::KeptMessages | Threshold::AllKeptMessages => !self.has_redrives,
             // The client expects the exact state of each job.
             Threshold::Bitmaps => !self.has_cancellations,
+            // A job keeps its id only while its copies are linked.
+            Threshold::Copies => !self.has_once_keys,
             // The repeated purge of a forgotten topic fails.
             Threshold::FormerTopics => !self.has_undo,
             _ => true,
@@ -237,6 +243,7 @@ impl Scenario {
                 && limit.is_none()
                 && random.chance(500),
             has_cancellations: false,
+            has_once_keys: false,
             crowded: None,
             has_checkpoints: false,
             has_audit: false,
@@ -249,6 +256,8 @@ impl Scenario {
             combined = Combined { has_redrives: false, has_mirror: false, ..combined };
         }
         combined.has_cancellations = combined.has_redrives && self.seed >= CANCEL_SEEDS;
+        combined.has_once_keys =
+            combined.has_redrives && self.seed >= ONCE_SEEDS && self.seed.is_multiple_of(2);
         let is_crowded = combined.crowded.is_some();
         let latest = draw_cleanup(random);
         pipeline.queue.reads_table = random.chance(700) || is_crowded;

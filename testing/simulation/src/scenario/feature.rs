@@ -59,6 +59,8 @@ pub enum Feature {
     Scheduled,
     /// The same with jobs that die and are sent back, and from seed 20,000,000 on with cancellations
     Redrives,
+    /// The same with jobs that keep their ids and once keys, from seed 23,000,000 on
+    OnceKeys,
     /// The same with a mirror that forwards writes and is promoted
     Mirrors,
     /// The same with connections that are reset, and refused in one direction
@@ -99,6 +101,7 @@ impl Feature {
                 Self::Mirrors => features.has_mirror,
                 Self::Resets => scenario.plans(|fault| matches!(fault, Fault::Reset { .. })),
                 Self::Redrives => features.has_redrives,
+                Self::OnceKeys => features.has_once_keys,
                 Self::Scheduled => features.has_scheduled_jobs,
                 Self::Tokens => features.has_tokens,
                 Self::Limits => features.limit.is_some(),
