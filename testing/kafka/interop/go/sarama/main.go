@@ -100,6 +100,8 @@ func consume(servers []string, topic, name string) {
 	config := configure()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Return.Errors = true
+	// As the manual recommends. At the start, a heartbeat waits behind a ListOffsets for each partition, over 10 s on a busy machine.
+	config.Consumer.Group.Session.Timeout = 45 * time.Second
 	group, err := sarama.NewConsumerGroup(servers, name, config)
 	check(err)
 	running, stop := context.WithCancel(context.Background())
