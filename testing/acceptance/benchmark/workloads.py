@@ -16,6 +16,8 @@ ZONE_CROSSINGS = 4.67
 INLINE_BYTES = "carnax_frontend_inline_bytes_total"
 MERGED_BYTES = "carnax_frontend_merged_bytes_total"
 PLANNED_PARTITIONS = "carnax_frontend_planned_partitions_total"
+# A replay takes little more than a second, and so can one slow GET.
+REPLAYS = 5
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,12 +57,21 @@ class Pipeline:
             if notices := cluster.get("/v1/cluster").get("notices"):
                 report.line(name, "notices in the cluster status", len(notices), details=" ".join(notices))
             if self.replay_mb_per_second_min is not None:
-                cluster.restart(*cluster.frontends)
-                cluster.take_store_requests()
-                seconds, megabytes = traffic.replay(), len(traffic.acknowledged) * load.bytes / 1e6
-                gets = cluster.take_store_requests()["get"]
-                report.line(name, "replay, MB/s", megabytes / seconds, at_least=self.replay_mb_per_second_min, details=f"{megabytes:.0f} MB")
-                report.line(name, "replay, GETs per MB", gets / megabytes, at_most=6)
+                report_replay(name, traffic, self.replay_mb_per_second_min)
+
+
+def report_replay(name: str, traffic: Traffic, mb_per_second_min: float) -> None:
+    """The GETs follow the number of slices, which depends on how long ago the last merge was."""
+    cluster, runs = traffic.cluster, []
+    for _ in range(REPLAYS):
+        cluster.restart(*cluster.frontends)
+        cluster.take_store_requests()
+        runs.append((traffic.replay(), cluster.take_store_requests()["get"]))
+    seconds, gets = sorted(runs)[REPLAYS // 2]
+    megabytes = len(traffic.acknowledged) * traffic.load.bytes / 1e6
+    slices = cluster.leader().metric("carnax_metadata_slices") / traffic.load.partitions
+    report.line(name, "replay, MB/s", megabytes / seconds, at_least=mb_per_second_min, details=f"{megabytes:.0f} MB, median of {REPLAYS}")
+    report.line(name, "replay, GETs per MB", gets / megabytes, at_most=6, details=f"{slices:.0f} slices per partition")
 
 
 def report_acknowledged(name: str, traffic: Traffic, details: str = "") -> None:
