@@ -2,7 +2,7 @@
 //!
 //! Objects are read in blocks. Adjacent missing blocks are read with one GET, and concurrent reads of a block share it.
 //! If a reader expects to need more of an object, a GET includes more blocks. Objects uploaded by this frontend are
-//! cached as a whole. Readers of one key read and cache exact ranges instead of blocks.
+//! cached as a whole. Readers of one key and of scattered jobs read and cache exact ranges instead of blocks.
 //!
 //! Bytes are copied once, from the connection to the object store into the buffers of a block. Readers share these
 //! buffers.
@@ -19,6 +19,7 @@ mod buffers;
 mod exact;
 mod footers;
 mod grouped;
+mod indexes;
 mod state;
 
 use std::ops::Range;
@@ -41,6 +42,7 @@ use buffers::BUFFER_BYTES;
 pub(crate) use buffers::{Buffers, SHARED_BYTES_MIN};
 pub(crate) use footers::FooterCache;
 pub(crate) use grouped::WantedRange;
+pub(crate) use indexes::{BatchIndex, BatchPart, IndexCache};
 use state::{Piece, PlannedGet, State};
 
 /// Size of a block. The last block of an object is shorter.
@@ -94,6 +96,7 @@ pub(crate) type ReadFuture = BoxFuture<'static, Result<Buffers, ReadError>>;
 #[derive(Debug)]
 pub struct ReadCache {
     pub(crate) footers: FooterCache,
+    pub(crate) indexes: IndexCache,
     pub(crate) background: Background,
     store: Arc<dyn ObjectStore>,
     bytes_max: u64,
@@ -127,6 +130,7 @@ impl ReadCache {
     ) -> Self {
         Self {
             footers: FooterCache::default(),
+            indexes: IndexCache::default(),
             background,
             store,
             bytes_max: settings.cache_bytes,

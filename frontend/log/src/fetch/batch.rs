@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use carnax_core::record::{BATCH_HEADER_BYTES, Batch, BatchError, BatchHeader, Compression, varint};
 use carnax_core::time::Timestamp;
 
@@ -89,8 +89,7 @@ impl StoredBatch {
     ///
     /// Returns `None` if the batch is compressed, has offsets without records, or has an invalid record length.
     pub(super) fn excerpt(&self, ranges: impl Iterator<Item = Range<u32>>) -> Option<Self> {
-        let is_plain = self.header.attributes.compression() == Some(Compression::None);
-        if !is_plain || self.record_count() != self.header.offset_count() {
+        if !self.is_divisible() {
             return None;
         }
         let (mut records, mut count) = (Buffers::default(), 0_u32);
@@ -104,8 +103,11 @@ impl StoredBatch {
             records.extend(self.bytes.slice(start, position - start));
             count += range.end - range.start;
         }
+        Self::of_records(self.bytes.copy_first(BATCH_HEADER_BYTES), records, count)
+    }
 
-        let mut header = self.bytes.copy_first(BATCH_HEADER_BYTES);
+    /// An [excerpt](Self::excerpt) from the header of a batch and some of its records.
+    pub(super) fn of_records(mut header: BytesMut, records: Buffers, count: u32) -> Option<Self> {
         let batch_length = u32::try_from(BATCH_HEADER_BYTES + records.len() - (LENGTH_AT + 4)).ok()?;
         for (at, value) in [
             (LENGTH_AT, batch_length),
@@ -118,8 +120,14 @@ impl StoredBatch {
         Self::parse_next(&mut bytes).ok()?
     }
 
+    /// Whether its records can be found by their lengths: it is not compressed, and each offset has one.
+    pub(super) fn is_divisible(&self) -> bool {
+        self.header.attributes.compression() == Some(Compression::None)
+            && self.record_count() == self.header.offset_count()
+    }
+
     /// Returns the position after `count` records, the first of which starts at `position`.
-    fn skip_records(&self, mut position: usize, count: u32) -> Option<usize> {
+    pub(super) fn skip_records(&self, mut position: usize, count: u32) -> Option<usize> {
         let mut parts = self.bytes.parts();
         let mut part: &[u8] = &[];
         let mut part_start = 0;

@@ -14,6 +14,7 @@
 
 mod cut;
 mod extents;
+mod parts;
 mod pieces;
 
 use std::collections::BTreeSet;
@@ -39,7 +40,7 @@ use super::failure::{ReadFailure, lost_object};
 use super::memory::MemoryPermit;
 use super::read::{MISSING_OBJECTS_MAX, SliceRead, damaged_records};
 use super::{Fetch, FetchRequest, Fetched, FetchedBatch};
-use cut::cut;
+use cut::{Copying, cut};
 use extents::Planned;
 use pieces::{Content, Piece};
 
@@ -107,8 +108,8 @@ struct Reading<'a> {
     results: Vec<Selected>,
     /// The objects that were not found.
     missing: BTreeSet<String>,
-    /// Whether compressed batches are worth cutting. A response that has room for them does not need it.
-    cuts_compressed: bool,
+    /// For whole batches. Compressed ones are not worth cutting if the response has room for them.
+    copying: Copying,
     bytes_left: u64,
     kept_left: u64,
 }
@@ -165,11 +166,12 @@ impl Fetch {
         let memory = Memory::of(&sizes, max_bytes, self.memory.response_bytes_max());
         let permit =
             if memory.reserved == 0 { None } else { Some(self.memory.reserve(memory.reserved).await?) };
+        let all_fit = sizes.len() == 1 || sizes.iter().sum::<u64>() <= max_bytes;
         let mut reading = Reading {
             partitions,
             results: partitions.iter().map(|_| Selected::new()).collect(),
             missing: BTreeSet::new(),
-            cuts_compressed: sizes.len() > 1 && sizes.iter().sum::<u64>() > max_bytes,
+            copying: if all_fit { Copying::Plain } else { Copying::Compressed },
             bytes_left: with_excess(max_bytes),
             kept_left: memory.kept_max,
         };
@@ -247,7 +249,9 @@ impl Reading<'_> {
             }
             (Content::Failed(failure), _) | (_, Err(failure)) => failure.into_problem(),
             (Content::Stored(stored), Ok(SliceRead { batches, damage, .. })) => {
-                let added = batches.iter().try_for_each(|batch| self.add_batch(index, stored.plan, batch));
+                let copying = if stored.divided.is_some() { Copying::Parts } else { self.copying };
+                let added =
+                    batches.iter().try_for_each(|batch| self.add_batch(index, stored.plan, batch, copying));
                 let Some(damage) = added.err().or(damage) else { return };
                 damage.into_problem()
             }
@@ -259,7 +263,13 @@ impl Reading<'_> {
         }
     }
 
-    fn add_batch(&mut self, index: usize, plan: &FetchPlan, batch: &FetchedBatch) -> Result<(), ReadFailure> {
+    fn add_batch(
+        &mut self,
+        index: usize,
+        plan: &FetchPlan,
+        batch: &FetchedBatch,
+        copying: Copying,
+    ) -> Result<(), ReadFailure> {
         let planned = &self.partitions[index];
         let (start, end) = (batch.base_offset.max(self.results[index].end), batch.end_offset());
         let wanted: Vec<_> = planned.selection.within(start..end).collect();
@@ -270,7 +280,7 @@ impl Reading<'_> {
             return Ok(());
         }
 
-        let cut = cut(batch, &wanted, self.cuts_compressed);
+        let cut = cut(batch, &wanted, copying);
         let cut = cut.map_err(|error| damaged_records(planned.selection.on, batch, &error))?;
         let result = &mut self.results[index];
         cut.holes.into_iter().for_each(|hole| result.add_hole(hole));

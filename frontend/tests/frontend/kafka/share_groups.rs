@@ -279,22 +279,20 @@ async fn a_member_gets_only_its_records_of_a_large_batch() {
     member.kafka.call(9, &produce("a", large)).await;
     assert_eq!(member.fetch(1_000, &[]).await.len(), 1_000);
 
-    let request = member.next_fetch(9, &[(7, RELEASE), (8, RELEASE), (900, RELEASE)]);
-    let response = member.kafka.call(1, &request).await;
-    assert_eq!(leased(&response), [(7, 2), (8, 2), (900, 2)]);
-    let [sent] = &Batch::parse_all(response.responses[0].partitions[0].records.clone().unwrap()).unwrap()[..]
-    else {
-        panic!("not one batch: {response:?}");
-    };
-    sent.verify_stored().unwrap();
-    let records = sent.records().unwrap().map(Result::unwrap).map(|record| {
-        (
-            sent.header().base_offset + i64::from(record.offset_delta),
-            record.timestamp.millis(),
-            record.value.unwrap(),
-        )
-    });
-    let expected = [7, 8, 900].map(|offset| (offset, 999 + offset, format!("{offset:100}").into()));
-    assert_eq!(records.collect::<Vec<_>>(), expected);
+    // The first retry reads the whole batch, and the second one only parts of it.
+    for deliveries in [2, 3] {
+        let request = member.next_fetch(9, &[(7, RELEASE), (8, RELEASE), (900, RELEASE)]);
+        let response = member.kafka.call(1, &request).await;
+        assert_eq!(leased(&response), [7, 8, 900].map(|offset| (offset, deliveries)));
+        let mut records = Vec::new();
+        for sent in Batch::parse_all(response.responses[0].partitions[0].records.clone().unwrap()).unwrap() {
+            sent.verify_stored().unwrap();
+            for record in sent.records().unwrap().map(Result::unwrap) {
+                let offset = sent.header().base_offset + i64::from(record.offset_delta);
+                records.push((offset, record.timestamp.millis(), record.value.unwrap()));
+            }
+        }
+        assert_eq!(records, [7, 8, 900].map(|offset| (offset, 999 + offset, format!("{offset:100}").into())));
+    }
     frontend.stop().await;
 }

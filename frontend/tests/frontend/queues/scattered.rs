@@ -11,7 +11,7 @@ use carnax_object_store::{ObjectStore, Verb};
 use carnax_rpc::KeyHashes;
 use serde_json::{Value, json};
 
-use super::{RECEIVE, counts, messages, receipts, receive, settle, start_with_queue};
+use super::{RECEIVE, counts, damage, messages, receipts, receive, settle, start_with_queue};
 use crate::frontend::fake_metadata::START;
 use crate::frontend::jobs::maintenance::{keys, worker};
 use crate::frontend::support::{Frontend, batch, start_on_cluster};
@@ -158,6 +158,35 @@ async fn retries_in_large_batches_fill_a_response_and_read_each_batch_once() {
         let charged = reader.metric("fetched_bytes_total").await;
         assert!(charged < failed.len() as u64 * 1_050, "{charged} bytes for {} jobs", failed.len());
     }
+}
+
+#[tokio::test]
+async fn after_its_first_read_a_large_batch_is_read_and_verified_in_parts() {
+    let writer = start_with_queue(json!({"lease.ms": 43_200_000})).await;
+    for first in [0, 900, 1_800] {
+        let records = (first..first + 900).map(|job| json!({"value": value(job, 1_000)}));
+        writer.post(RECORDS, json!({"records": records.collect::<Value>()})).await.ok();
+    }
+    let mut all = Vec::new();
+    for _ in 0..3 {
+        all.extend(receive(&writer, 900).await);
+    }
+    // Consecutive retries are in different batches, and the cache has room for none of these.
+    let failed: Vec<usize> = (0..90).map(|turn| turn % 3 * 900 + turn / 3 * 31).collect();
+    let release = |(turn, job): (usize, &usize)| json!({"receipt": all[*job]["receipt"], "delay_ms": 1_000 * (turn + 1)});
+    settle(&writer, json!({"release": failed.iter().enumerate().map(release).collect::<Value>()})).await;
+    writer.metadata.advance(Duration::from_millis(HOUR_MS));
+
+    let reader = start_cold(&writer, MIB / 4).await;
+    assert!(work(&reader, 3, 1).await.bytes < 3 * MIB);
+    let Work { jobs, bytes, .. } = work(&reader, 84, 4).await;
+    let mut expected: Vec<u64> = failed[3..87].iter().map(|job| *job as u64).collect();
+    expected.sort_unstable();
+    assert!(jobs == expected && bytes <= 84 * 16_384, "{bytes} bytes for {jobs:?}");
+
+    damage(&writer, &value(failed[87] as u64, 1_000)).await;
+    reader.post(RECEIVE, json!({"max": 1})).await.problem("damaged_batch");
+    assert_eq!(work(&reader, 2, 2).await.jobs, [1_799, 2_699]);
 }
 
 #[tokio::test]

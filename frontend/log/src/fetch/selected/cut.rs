@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::record::{BATCH_HEADER_BYTES, BatchBuilder, BatchError, Compression, NewRecord, Record};
 use carnax_frontend_base::cpu_bound::{Budget, with_records};
@@ -10,6 +11,17 @@ use super::count;
 use crate::fetch::FetchedBatch;
 use crate::fetch::batch::StoredBatch;
 use crate::read_cache::Buffers;
+
+/// The batches whose selected records are copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Copying {
+    /// Uncompressed ones of which less than half is selected.
+    Plain,
+    /// Also such compressed ones.
+    Compressed,
+    /// All, because they are only parts of batches.
+    Parts,
+}
 
 #[derive(Debug)]
 pub(super) struct Cut {
@@ -36,31 +48,38 @@ struct Copied {
 pub(super) fn cut(
     stored: &FetchedBatch,
     wanted: &[Range<Offset>],
-    cuts_compressed: bool,
+    copying: Copying,
 ) -> Result<Cut, BatchError> {
     let (header, length) = (stored.batch.header(), stored.batch.bytes().len());
     let (records, selected) = (u64::from(stored.batch.record_count()), count(wanted.iter().cloned()));
     let is_plain = header.attributes.compression() == Some(Compression::None);
     let has_holes = records < header.offset_count().into();
-    let copies = 2 * selected < header.offset_count().into() && (is_plain || cuts_compressed);
+    let is_part = copying == Copying::Parts;
+    let is_sparse = 2 * selected < header.offset_count().into();
+    let copies = is_part || (is_sparse && (is_plain || copying == Copying::Compressed));
     let share = |selected: u64| (length as u64 * selected).div_ceil(records.max(1));
     let whole = |selected, holes| Cut { batch: Some(detached(stored)), bytes: share(selected), holes };
     if !copies && !has_holes {
         return Ok(whole(selected, Vec::new()));
     }
 
+    let bytes_max = if is_part { limits::BATCH_BYTES_MAX } else { length };
     let scanned = with_records(|budget| {
-        let mut copy = Copied { builder: copies.then(|| BatchBuilder::new(length)), base: None, records: 0 };
+        let mut copy =
+            Copied { builder: copies.then(|| BatchBuilder::new(bytes_max)), base: None, records: 0 };
         let holes = scan(stored, wanted, budget, |offset, record| copy.add(offset, record))?;
         Ok((copy, holes))
     });
     let (copy, holes) = match scanned {
         Ok(scanned) => scanned,
-        Err(error) if has_holes => return Err(error),
+        Err(error) if has_holes || is_part => return Err(error),
         Err(_) => return Ok(whole(selected, Vec::new())),
     };
     let Some(base_offset) = copy.base else { return Ok(Cut { batch: None, bytes: 0, holes }) };
-    let Some(builder) = copy.builder else { return Ok(whole(copy.records, holes)) };
+    let Some(builder) = copy.builder else {
+        assert!(!is_part, "a batch gets an index only if its records can be copied");
+        return Ok(whole(copy.records, holes));
+    };
 
     let bytes =
         if is_plain { (builder.batch_bytes() - BATCH_HEADER_BYTES) as u64 } else { share(copy.records) };
@@ -164,13 +183,13 @@ mod tests {
             selected in prop::collection::btree_set(BASE..BASE + u64::from(OFFSETS), 1..30),
             value_bytes in prop::sample::select(&[1, 1_000][..]),
             compression in prop::sample::select(&[Compression::None, Compression::Lz4][..]),
-            cuts_compressed: bool,
+            copying in prop::sample::select(&[Copying::Plain, Copying::Compressed][..]),
         ) {
             let stored = stored(&(0..OFFSETS).filter(|delta| !removed.contains(delta)).collect(), value_bytes, compression);
             let offsets = Vec::from_iter(selected.iter().copied());
             let runs = offsets.chunk_by(|a, b| a + 1 == *b);
             let wanted: Vec<_> = runs.map(|run| Offset(run[0])..Offset(run[run.len() - 1] + 1)).collect();
-            let Cut { batch, holes, .. } = cut(&stored, &wanted, cuts_compressed).unwrap();
+            let Cut { batch, holes, .. } = cut(&stored, &wanted, copying).unwrap();
 
             let (mut expected, mut actual) = (contents(&stored), batch.as_ref().map_or(Vec::new(), contents));
             let is_in_hole = |offset: u64| holes.iter().any(|hole| hole.contains(&Offset(offset)));

@@ -1,6 +1,7 @@
 //! Locates and reads the batches with selected records. A piece is what one read of the cache returns.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
@@ -10,6 +11,7 @@ use futures::StreamExt;
 use tokio::time::Instant;
 
 use super::extents::{Extent, Place, Planned};
+use super::parts::{INDEXED_BYTES_MIN, extract_parts, index_of, parts_of};
 use super::{CONCURRENT_READS, Selection, count, in_order};
 use crate::fetch::Fetch;
 use crate::fetch::failure::ReadFailure;
@@ -17,7 +19,7 @@ use crate::fetch::read::{
     FooterFailure, SliceRead, SliceSource, append_time, extract, split_where, unusable,
 };
 use crate::fetch::read_ahead::Reader;
-use crate::read_cache::{BLOCK_BYTES, Buffers, CachedObject, ReaderKind};
+use crate::read_cache::{BLOCK_BYTES, BatchIndex, Buffers, CachedObject, ReaderKind};
 
 /// A slice up to this size is read as a whole, which saves the GET of its footer.
 const SMALL_SLICE_BYTES: u64 = 32 * 1024;
@@ -45,8 +47,10 @@ pub(super) enum Content<'a> {
 pub(super) struct Stored<'a> {
     pub(super) plan: &'a FetchPlan,
     slice: &'a PlannedSlice,
-    /// Adjacent batches; none stands for the whole slice.
+    /// Adjacent batches or parts; none stands for the whole slice.
     batches: Vec<LocatedBatch>,
+    /// The batch of which they are parts.
+    pub(super) divided: Option<(LocatedBatch, Arc<BatchIndex>)>,
 }
 
 impl Piece<'_> {
@@ -105,7 +109,7 @@ impl Fetch {
             Place::Unplanned => return Vec::new(),
         };
         if self.reads_whole(selection, &offsets, plan, slice) {
-            return only(Content::Stored(Stored { plan, slice, batches: Vec::new() }));
+            return only(Content::Stored(Stored { plan, slice, batches: Vec::new(), divided: None }));
         }
 
         let footer = Box::pin(self.footer(slice, self.reader_of(selection, &offsets, plan))).await;
@@ -114,7 +118,7 @@ impl Fetch {
             Err(FooterFailure::Read(error)) => return only(Content::Failed(error.into())),
             // Small slices can be split without their footer.
             Err(_) if slice.bytes.length <= BLOCK_BYTES => {
-                return only(Content::Stored(Stored { plan, slice, batches: Vec::new() }));
+                return only(Content::Stored(Stored { plan, slice, batches: Vec::new(), divided: None }));
             }
             Err(error) => {
                 let (on, from, to) = (selection.on, offsets.start, offsets.end);
@@ -126,12 +130,30 @@ impl Fetch {
                 }));
             }
         };
-        let piece = |batches: Vec<LocatedBatch>| Piece {
+
+        let piece = |batches: Vec<LocatedBatch>, divided| Piece {
             partition,
             offsets: batches[0].base_offset.max(offsets.start)..batches[batches.len() - 1].end_offset(),
-            content: Content::Stored(Stored { plan, slice, batches }),
+            content: Content::Stored(Stored { plan, slice, batches, divided }),
         };
-        self.join(slice, batches).into_iter().map(piece).collect()
+        let (mut pieces, mut whole) = (Vec::new(), Vec::new());
+        for batch in batches {
+            let index = selection
+                .needs_parts_of(&batch)
+                .then(|| self.cache.indexes.get((slice.segment, batch.bytes.start)));
+            let Some(index) = index.flatten() else {
+                whole.push(batch);
+                continue;
+            };
+            let is_selected = |part: &LocatedBatch| {
+                selection.has_any(part.base_offset.max(offsets.start)..part.end_offset())
+            };
+            let parts = self.join(slice, parts_of(&index, batch).map(|(part, _)| part).filter(is_selected));
+            pieces.extend(self.join(slice, whole.drain(..)).map(|batches| piece(batches, None)));
+            pieces.extend(parts.map(|parts| piece(parts, Some((batch, Arc::clone(&index))))));
+        }
+        pieces.extend(self.join(slice, whole.into_iter()).map(|batches| piece(batches, None)));
+        pieces
     }
 
     /// Whether all of a slice is cheaper than its footer and the selected batches.
@@ -155,7 +177,11 @@ impl Fetch {
     }
 
     /// Joins adjacent batches. A cached range joins no other, or its bytes would be read and cached twice.
-    fn join(&self, slice: &PlannedSlice, batches: Vec<LocatedBatch>) -> Vec<Vec<LocatedBatch>> {
+    fn join(
+        &self,
+        slice: &PlannedSlice,
+        batches: impl Iterator<Item = LocatedBatch>,
+    ) -> std::vec::IntoIter<Vec<LocatedBatch>> {
         let has = |bytes| self.cache.has(CachedObject::of(slice), bytes);
         let mut pieces: Vec<Vec<LocatedBatch>> = Vec::new();
         for batch in batches {
@@ -171,7 +197,7 @@ impl Fetch {
                 _ => pieces.push(vec![batch]),
             }
         }
-        pieces
+        pieces.into_iter()
     }
 
     /// Reads the batches of a piece, at least those with selected offsets up to the first damaged one.
@@ -183,7 +209,7 @@ impl Fetch {
         let (Content::Stored(stored), Ok(target)) = (&piece.content, &planned.target) else {
             return Ok(SliceRead::until(piece.offsets.end));
         };
-        let (selection, Stored { plan, slice, batches }) = (&planned.selection, stored);
+        let (selection, Stored { plan, slice, batches, divided }) = (&planned.selection, stored);
         let (range, reader) = (stored.bytes(), self.reader_of(selection, &piece.offsets, plan));
         let bytes = match plan.inline_bytes(slice) {
             Some(inline) => Buffers::from_iter([inline.clone()]),
@@ -194,11 +220,22 @@ impl Fetch {
         };
 
         let from = piece.offsets.start;
-        let read = match batches.is_empty() {
-            true => split_where(&bytes, slice, |batch| {
-                selection.within(batch.base_offset.max(from)..batch.end_offset()).next().is_some()
+        let read = match divided {
+            Some((batch, index)) => Some(extract_parts(bytes, range, index, *batch, selection.on)),
+            None if batches.is_empty() => split_where(&bytes, slice, |batch| {
+                selection.has_any(batch.base_offset.max(from)..batch.end_offset())
             }),
-            false => Some(extract(&bytes, range.start, batches, selection.on)),
+            None => {
+                let read = extract(&bytes, range.start, batches, selection.on);
+                for (located, fetched) in batches.iter().zip(&read.batches) {
+                    if selection.needs_parts_of(located)
+                        && let Some(index) = index_of(&fetched.batch)
+                    {
+                        self.cache.indexes.insert((slice.segment, located.bytes.start), index);
+                    }
+                }
+                Some(read)
+            }
         };
         let mut read = match read {
             Some(read) => read,
@@ -229,6 +266,16 @@ impl Fetch {
 }
 
 impl Selection {
+    fn has_any(&self, offsets: Range<Offset>) -> bool {
+        self.within(offsets).next().is_some()
+    }
+
+    /// Whether a batch is large, and less than half of it is selected.
+    fn needs_parts_of(&self, batch: &LocatedBatch) -> bool {
+        batch.bytes.length >= INDEXED_BYTES_MIN
+            && 2 * count(self.within(batch.base_offset..batch.end_offset())) < batch.offset_count.into()
+    }
+
     fn is_sequential(&self, offsets: &Range<Offset>) -> bool {
         self.sequential.start < offsets.end && offsets.start < self.sequential.end
     }

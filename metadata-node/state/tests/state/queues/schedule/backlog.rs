@@ -217,7 +217,8 @@ fn endless_retries_do_not_stop_the_schedule() {
 
 #[test]
 fn the_times_of_urgent_jobs_are_read_before_older_ones() {
-    let mut backlog = Backlog::new(FeatureLevel::CURRENT, "none", 200);
+    // Without an order, overdue blocks need no times.
+    let mut backlog = Backlog::new(FeatureLevel::CURRENT, "key", 200);
     let jobs: Vec<Job> = (1..=40).map(|delay| job(DAY + delay)).collect();
     backlog.append(backlog.urgent(0), &jobs);
     backlog.workers.wait(40);
