@@ -474,7 +474,7 @@ def test_change_cost(case: str) -> None:
 
 
 @pytest.mark.long
-@cases("--bench slowest_command", "--bench single_appends")
+@cases("--bench slowest_command", "--bench single_appends", "--bench once_keys")
 def test_state_limits(case: str) -> None:
     """Checks that no log entry takes over 50 ms, and that two hours of single appends meet no refusal. It needs --long."""
     run("cargo", "bench", "--package", "carnax-metadata-state", *case.split())
