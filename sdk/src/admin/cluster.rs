@@ -1,5 +1,6 @@
 //! The metadata cluster, its settings and its maintenance.
 
+use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::http::{
     AddNodeRequest, AlterSettingsRequest, ClusterResponse, SettingsResponse, TransferLeadershipRequest,
     UpgradeClusterRequest,
@@ -89,7 +90,15 @@ impl Admin {
     /// `node_not_found`; `conflict` during another membership change; any other [`RequestError`].
     pub async fn remove_node(&self, node: NodeId) -> Result<(), RequestError> {
         let request = ApiRequest::new(Method::DELETE, format!("/v1/cluster/nodes/{node}"));
-        self.send(&request, true).await.map(drop)
+        match self.send(&request, true).await {
+            // An attempt whose response was lost has removed it.
+            Err(error)
+                if error.is(ErrorCode::NodeNotFound) && error.side_effects() == SideEffects::Possible =>
+            {
+                Ok(())
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Raises the feature level of the cluster to `to`, or to the highest level that the leader supports. With
