@@ -82,7 +82,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=ALL, help="a client (default: all)")
     parser.add_argument("--scenarios", default="", help="a regular expression for their names")
     parser.add_argument("--seed", type=int, default=1, help="of the faults, and of the choice between a token and signatures")
-    parser.add_argument("--long", action="store_true", help="keep the default timeouts, and add outages of minutes, a promotion and nginx")
+    parser.add_argument("--long", action="store_true", help="keep the default timeouts; add long outages, a promotion, nginx, mirrors and logins")
     parser.add_argument("--must-fail", action="store_true", help="expect that each scenario fails, as with the SDKs of an earlier release")
     options = parser.parse_args()
     documented = re.findall(r"^\| \*\*(.+?)\*\*", PAGE.read_text(), re.MULTILINE)

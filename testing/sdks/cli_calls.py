@@ -6,8 +6,12 @@ import re
 import shlex
 import subprocess
 import sys
+import tempfile
+import urllib.parse
+import urllib.request
 
-# The arguments of each command. TOPIC and ODD stand for the names of the run, and JOB for the id of a job.
+# The arguments of each command. TOPIC and ODD stand for the names of the run, JOB for the id of a job, and GIVEN for the
+# argument from the setup.
 COMMANDS = {
     "topic create": "TOPIC",
     "topic alter": "TOPIC --config retention.ms=-1",
@@ -20,7 +24,7 @@ COMMANDS = {
     "group offsets": "ODD-group",
     "group commit": "ODD-group TOPIC/0=0",
     "group reset": "ODD-group --to latest --execute",
-    "group remove-member": "ODD-group missing",
+    "group remove-member": "GIVEN member",
     "group delete": "ODD-group",
     "queue create": "ODD --topic TOPIC",
     "queue alter": "ODD --config lease.ms=1000",
@@ -33,44 +37,42 @@ COMMANDS = {
     "queue show": "ODD JOB",
     "queue reschedule": "ODD JOB",
     "queue cancel": "ODD JOB",
-    "queue discard": "ODD JOB",
-    "queue settle": "ODD --ack wrong",
+    "queue discard": "ODD GIVEN",
+    "queue settle": "ODD --ack GIVEN",
     "queue redrive": "ODD",
     "queue purge": "ODD",
     "queue reset": "ODD --to latest",
     "queue delete": "ODD",
-    "topic erase": "TOPIC --key ODD",
+    "topic erase": "GIVEN --key ODD",
     "topic erasures": "TOPIC",
-    "topic delete": "missing",
-    "topic undelete": "missing",
-    "topic purge": "missing",
-    # The topic is missing, so no server ever uses the URL.
-    "wakeup put": "missing wakeup --queue http://127.0.0.1:1/000000000000/queue",
-    "wakeup list": "TOPIC",
-    "wakeup delete": "TOPIC missing",
-    "mirror": "missing --to ENDPOINT",
-    **{f"mirror {action}": "missing" for action in ["status", "verify", "pause", "resume", "promote", "delete"]},
-    **{f"mirror {action}": "missing --topics TOPIC" for action in ["check", "create"]},
-    **{f"mirror {action}": "missing group" for action in ["take", "return"]},
+    **{f"topic {action}": "GIVEN" for action in ["delete", "undelete", "purge"]},
+    "wakeup put": "GIVEN wakeup --queue ENDPOINT/000000000000/queue",
+    "wakeup list": "GIVEN",
+    "wakeup delete": "GIVEN wakeup",
+    "mirror": "TOPIC --to GIVEN",
+    **{f"mirror {action}": "GIVEN --topics GIVEN --groups GIVEN" for action in ["check", "create"]},
+    **{f"mirror {action}": "GIVEN" for action in ["status", "verify", "pause", "resume"]},
+    **{f"mirror {action}": "GIVEN GIVEN" for action in ["take", "return"]},
+    **{f"mirror {action}": "GIVEN" for action in ["promote", "delete"]},
     "transaction list": "",
     "transaction describe": "ODD",
     "transaction abort": "ODD",
     "table list": "",
-    **{f"table {action}": "TOPIC" for action in ["describe", "rewrite", "rebuild", "repair", "skip-damaged", "drop"]},
+    **{f"table {action}": "GIVEN" for action in ["describe", "rewrite", "rebuild", "skip-damaged", "drop"]},
+    "table repair": "GIVEN --begin",
     "schema register": "ODD /dev/stdin --type avro",
     "schema check": "ODD /dev/stdin --type avro",
     "schema list": "",
     "schema get": "ODD",
+    "schema import": "GIVEN",
     "schema delete": "ODD",
-    # Requests to the source are not signed.
-    "schema import": "http://127.0.0.1:PORT/missing",
     "login": "--no-browser --port 0",
     "whoami": "",
     "token create": "--grant read:topic/TOPIC",
     "token list": "",
-    "token alter": "missing --description ODD",
-    "token revoke": "missing",
-    "token explain": "--file /dev/stdin",
+    "token alter": "GIVEN --description ODD",
+    "token revoke": "GIVEN",
+    "token explain": "--file GIVEN",
     "acl add": "User:ODD read:topic/TOPIC",
     "acl list": "User:ODD",
     "acl explain": "User:ODD Read topic/TOPIC",
@@ -83,14 +85,16 @@ COMMANDS = {
     "user delete": "ODD",
     "audit": "--resource topic/TOPIC",
     "cluster status": "",
-    "cluster add": "invalid",
-    "cluster remove": "1",
+    "cluster add": "GIVEN",
+    "cluster remove": "GIVEN",
     "cluster transfer-leader": "--to 1",
     "cluster upgrade": "--dry-run",
     "cluster maintenance": "",
     "cluster usage": "",
     "cluster settings": "",
 }
+# The commands that have other arguments if they get none from a setup. Requests to the source of schemas are not signed.
+WITHOUT_SETUP = {"mirror": "missing --to ENDPOINT", "schema import": "http://127.0.0.1:PORT/missing", "cluster remove": "1"}
 # A record, and also an Avro schema.
 INPUT = '"string"\n'
 TEMPORARY = 3
@@ -100,9 +104,12 @@ def main(program: str, topic: str, odd: str) -> None:
     endpoint = os.environ["CARNAX_ENDPOINT"]
     names = {"TOPIC": topic, "ODD": odd, "ENDPOINT": endpoint, "PORT": endpoint.rpartition(":")[2], "JOB": ""}
     print(json.dumps(list(COMMANDS)), flush=True)
-    for command in map(str.strip, sys.stdin):
-        arguments = [re.sub("|".join(names), lambda match: names[match[0]], word) for word in shlex.split(COMMANDS[command])]
-        done = subprocess.run([program, *command.split(), *arguments], input=INPUT, capture_output=True, text=True)
+    for line in sys.stdin:
+        command, _, given = line.strip().partition("\t")
+        names["GIVEN"] = given or "missing"
+        template = COMMANDS[command] if given else WITHOUT_SETUP.get(command, COMMANDS[command])
+        words = [program, *command.split(), *(re.sub("|".join(names), lambda match: names[match[0]], word) for word in shlex.split(template))]
+        done = log_in(words) if command == "login" else subprocess.run(words, input=INPUT, capture_output=True, text=True)
         if command == "produce" and (job := re.search(r"\w{26}-0-0", done.stdout)):
             names["JOB"] = job[0]
         outcome: dict[str, object] = {"result": done.stdout if command == "consume" else None}
@@ -110,3 +117,18 @@ def main(program: str, topic: str, odd: str) -> None:
             code = re.search(r"\b([a-z]+_[a-z_]+|conflict|unauthenticated): ", done.stderr.rpartition("error: ")[2])
             outcome = {"error": code[1] if code else f"exit code {done.returncode}", "is_unknown": done.returncode == TEMPORARY, "text": done.stderr}
         print(json.dumps(outcome), flush=True)
+
+
+def log_in(words: list[str]) -> subprocess.CompletedProcess[str]:
+    """Takes the part of the browser. Later commands do not get the login."""
+    errors = ""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        subprocess.Popen(words, env=os.environ | {"XDG_CONFIG_HOME": folder}, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as login,
+    ):
+        for line in login.stderr or []:
+            errors += line
+            if line.startswith("Sign in at"):
+                query = dict(urllib.parse.parse_qsl(line.strip().partition("?")[2]))
+                urllib.request.urlopen(f"{query['redirect_uri']}?state={query['state']}&code={query['nonce']}").close()
+    return subprocess.CompletedProcess(words, login.returncode, "", errors)

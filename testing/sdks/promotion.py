@@ -15,6 +15,8 @@ def cluster_of(programs: pathlib.Path) -> Cluster:
     """One node and one frontend with access tokens, which are not started yet."""
     cluster = Cluster(programs, programs, Loopback(), frontends=1, nodes=1)
     cluster.settings |= {"CARNAX_BACKUP_INTERVAL_MS": "1000", "CARNAX_LINGER_MS": "0"}
+    # No wake-up may leave the machine.
+    cluster.settings["AWS_ENDPOINT_URL_SQS"] = f"http://{cluster.frontends[0].http_address}"
     cluster.frontends[0].timeout = DEADLINE_SECONDS
     return cluster
 

@@ -52,8 +52,8 @@ scenarios_with_aws() {
 # behavior OPTION...
 behavior() {
   local wheels=("$scratch"/*.whl)
-  [[ -d $scratch/aws ]] || install_client aws "${wheels[0]}[aws]"
-  "$scratch/aws/bin/python" testing/sdks/behavior.py "$programs" "$programs/examples/scenario-driver" "$@"
+  [[ -d $scratch/behavior ]] || install_client behavior "${wheels[0]}[aws]" cryptography==51.0.1
+  "$scratch/behavior/bin/python" testing/sdks/behavior.py "$programs" "$programs/examples/scenario-driver" "$@"
 }
 
 # The scenarios must find the faults that the clients of version 0.5 are known to have.

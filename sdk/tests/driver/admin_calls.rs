@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use carnax::admin::acl::{Acl, Operation, Principal, Resource};
 use carnax::admin::{
     AlterToken, AlterTopic, Destruction, EraseKeys, MirrorOptions, NewToken, NodeId, Promotion, PutQueue,
@@ -17,15 +17,16 @@ use serde_json::{Value, json};
 use crate::calls::{Call, Names, calls};
 use crate::data_calls::FIRST;
 
-const MISSING: &str = "missing";
-/// The address of an SQS queue. It is sent only for a missing topic, so no server ever uses it.
-const QUEUE_URL: &str = "http://127.0.0.1:1/000000000000/queue";
+/// The name of a wake-up.
+const WAKEUP: &str = "wakeup";
 
 #[expect(deprecated, reason = "released programs make these calls")]
 pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>> {
-    let Names { topic, jobs, odd } = names;
+    let Names { topic, jobs, odd, .. } = names;
+    let given = || names.given.borrow().clone();
     let id = async move || anyhow::Ok(format!("{}-0-0", topic_id(admin, jobs).await?));
     let group = move || format!("{odd} group");
+    let url = || std::env::var("CARNAX_ENDPOINT").map(|endpoint| format!("{endpoint}/000000000000/queue"));
     calls! {
         "Admin.put_queue" => admin.put_queue(odd, &PutQueue::new([jobs])).await,
         "Admin.describe_queue" => admin.describe_queue(odd).await,
@@ -46,11 +47,11 @@ pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Ve
         "Admin.dry_run" => admin.dry_run(Destruction::PurgeQueue(odd)).await,
         "Admin.purge_queue" => admin.purge_queue(odd).await,
         "Admin.reset_queue" => admin.reset_queue(odd, QueuePosition::Latest).await,
-        "Admin.put_wakeup" => admin.put_wakeup(MISSING, MISSING, QUEUE_URL, None).await,
-        "Admin.put_queue_wakeup" => admin.put_queue_wakeup(MISSING, MISSING, QUEUE_URL, None, odd).await,
-        "Admin.wakeups" => admin.wakeups(jobs).await,
-        "Admin.wakeup_details" => admin.wakeup_details(jobs).await,
-        "Admin.delete_wakeup" => admin.delete_wakeup(jobs, MISSING).await,
+        "Admin.put_wakeup" => admin.put_wakeup(&given(), WAKEUP, &url()?, None).await,
+        "Admin.put_queue_wakeup" => admin.put_queue_wakeup(&given(), WAKEUP, &url()?, None, &given()).await,
+        "Admin.wakeups" => admin.wakeups(&given()).await,
+        "Admin.wakeup_details" => admin.wakeup_details(&given()).await,
+        "Admin.delete_wakeup" => admin.delete_wakeup(&given(), WAKEUP).await,
         "Admin.delete_queue" => admin.delete_queue(odd).await,
         "Admin.list_groups" => admin.list_groups(odd).await,
         "Admin.describe_group" => admin.describe_group(&group()).await,
@@ -61,15 +62,17 @@ pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Ve
             admin.commit_group_offsets(&group(), &parsed(offsets)?).await
         },
         "Admin.reset_group_offsets" => admin.reset_group_offsets(&group(), &parsed(json!({ "to": "latest" }))?).await,
-        "Admin.remove_group_member" => admin.remove_group_member(&group(), MISSING).await,
+        "Admin.remove_group_member" => admin.remove_group_member(&given(), "member").await,
         "Admin.delete_group" => admin.delete_group(&group()).await,
     }
 }
 
 #[expect(deprecated, reason = "released programs make these calls")]
 pub(crate) fn of_topics<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>> {
-    let Names { topic, jobs, odd } = names;
-    let deleted = async move || anyhow::Ok(admin.list_deleted_topics(Some(jobs)).await?.remove(0).topic_id);
+    let Names { topic, jobs, odd, .. } = names;
+    let given = || names.given.borrow().clone();
+    let deleted =
+        async move |name: &str| anyhow::Ok(admin.list_deleted_topics(Some(name)).await?.remove(0).topic_id);
     calls! {
         "Admin.create_topic" => admin.create_topic(topic, 1, &[]).await,
         "Admin.alter_topic" => admin.alter_topic(jobs, &AlterTopic::default().partitions(2)).await,
@@ -87,38 +90,43 @@ pub(crate) fn of_topics<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>>
         "Admin.list_transactions" => admin.list_transactions(odd).await,
         "Admin.open_transactions" => admin.open_transactions(odd, Some(topic)).await,
         "Admin.describe_transaction" => admin.describe_transaction(odd).await,
-        "Admin.abort_transaction" => admin.abort_transaction(odd, 1).await,
+        "Admin.abort_transaction" => admin.abort_transaction(odd, given().parse()?).await,
         "Admin.list_tables" => admin.list_tables(topic).await,
         "Admin.list_table_states" => admin.list_table_states(topic).await,
-        "Admin.describe_table" => admin.describe_table(topic).await,
-        "Admin.inspect_table" => admin.inspect_table(topic).await,
-        "Admin.rewrite_table" => admin.rewrite_table(topic).await,
-        "Admin.describe_table_rewrite" => admin.describe_table_rewrite(topic).await,
-        "Admin.preview_table_rebuild" => admin.preview_table_rebuild(topic).await,
-        "Admin.rebuild_table" => admin.rebuild_table(topic).await,
-        "Admin.repair_table" => admin.repair_table(topic, TableRepairStep::Begin).await,
-        "Admin.skip_damaged_table_records" => admin.skip_damaged_table_records(topic).await,
-        "Admin.drop_table" => admin.drop_table(topic).await,
-        "Admin.erase_keys" => admin.erase_keys(topic, &EraseKeys::default().key(MISSING)).await,
+        "Admin.describe_table" => admin.describe_table(&given()).await,
+        "Admin.inspect_table" => admin.inspect_table(&given()).await,
+        "Admin.rewrite_table" => admin.rewrite_table(&given()).await,
+        "Admin.describe_table_rewrite" => admin.describe_table_rewrite(&given()).await,
+        "Admin.preview_table_rebuild" => admin.preview_table_rebuild(&given()).await,
+        "Admin.rebuild_table" => admin.rebuild_table(&given()).await,
+        "Admin.repair_table" => admin.repair_table(&given(), TableRepairStep::Begin).await,
+        "Admin.skip_damaged_table_records" => admin.skip_damaged_table_records(&given()).await,
+        "Admin.drop_table" => admin.drop_table(&given()).await,
+        "Admin.erase_keys" => admin.erase_keys(&given(), &EraseKeys::default().key(odd)).await,
         "Admin.list_erasures" => admin.list_erasures(topic).await,
-        "Admin.describe_erasure" => admin.describe_erasure(topic, u64::MAX).await,
+        "Admin.describe_erasure" => {
+            let given = given();
+            let (topic, id) = given.split_once(' ').context("no erasure")?;
+            admin.describe_erasure(topic, id.parse()?).await
+        },
         "Admin.delete_topic" => admin.delete_topic(jobs).await,
-        "Admin.list_deleted_topics, Admin.undelete_topic" => admin.undelete_topic(jobs, deleted().await?, None).await,
-        "Admin.purge_topic" => admin.purge_topic(MISSING, topic_id(admin, topic).await?).await,
+        "Admin.list_deleted_topics, Admin.undelete_topic" => admin.undelete_topic(jobs, deleted(jobs).await?, None).await,
+        "Admin.purge_topic" => admin.purge_topic(&given(), deleted(&given()).await?).await,
     }
 }
 
 pub(crate) fn of_access<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>> {
     let (user, topic) = (Principal::User(&names.odd), Resource::Topic(&names.topic));
     let acls = move || [Acl::allowing(user, Operation::Read, topic)];
-    let sign_in = || json!({ "url": "", "state": "", "nonce": "", "code_verifier": "" });
+    let given = || names.given.borrow().clone();
+    let sign_in = move || json!({ "url": "", "state": "", "nonce": given(), "code_verifier": "" });
     calls! {
         "Admin.whoami" => admin.whoami().await,
         "Admin.create_token" => admin.create_token(&NewToken::new([parsed(json!({ "operations": ["admin"] }))?])).await,
         "Admin.tokens" => admin.tokens().await,
-        "Admin.alter_token" => admin.alter_token(MISSING, &AlterToken::default().description(&names.odd)).await,
-        "Admin.revoke_token" => admin.revoke_token(MISSING).await,
-        "Admin.explain_token" => admin.explain_token(MISSING).await,
+        "Admin.alter_token" => admin.alter_token(&given(), &AlterToken::default().description(&names.odd)).await,
+        "Admin.revoke_token" => admin.revoke_token(&given()).await,
+        "Admin.explain_token" => admin.explain_token(&given()).await,
         "Admin.add_acls" => admin.add_acls(&acls()).await,
         "Admin.acls" => admin.acls(Some(&user.to_string())).await,
         "Admin.explain" => admin.explain(user, Operation::Read, topic).await,
@@ -132,12 +140,18 @@ pub(crate) fn of_access<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>>
         "Admin.enable_principal" => admin.enable_principal(user).await,
         "Admin.delete_user" => admin.delete_user(&names.odd).await,
         "Admin.begin_sign_in" => admin.begin_sign_in("http://127.0.0.1:1/").await,
-        "Admin.complete_sign_in" => admin.complete_sign_in(parsed(sign_in())?, MISSING).await,
-        "Admin.renew_login" => admin.renew_login(MISSING).await,
+        "Admin.complete_sign_in" => admin.complete_sign_in(parsed(sign_in())?, &given()).await,
+        "Admin.renew_login" => admin.renew_login(&given()).await,
     }
 }
 
 pub(crate) fn of_the_cluster<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>> {
+    let given = || names.given.borrow().clone();
+    let options = move || {
+        let mut options = MirrorOptions::default();
+        (options.topics, options.groups) = (vec![given()], vec![given()]);
+        options
+    };
     calls! {
         "Admin.cluster" => admin.cluster().await,
         "Admin.cluster_details" => admin.cluster_details().await,
@@ -149,20 +163,20 @@ pub(crate) fn of_the_cluster<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call
         "Admin.settings" => admin.settings().await,
         "Admin.alter_settings" => admin.alter_settings(&parsed(json!({ "settings": { "merge.slices": "32" } }))?).await,
         "Admin.upgrade_cluster" => admin.upgrade_cluster(None, true).await,
-        "Admin.add_node" => admin.add_node("invalid", true).await,
-        "Admin.remove_node" => admin.remove_node(NodeId(1)).await,
+        "Admin.add_node" => admin.add_node(&given(), true).await,
+        "Admin.remove_node" => admin.remove_node(NodeId(given().parse().unwrap_or(1))).await,
         "Admin.transfer_leadership" => admin.transfer_leadership(Some(NodeId(1))).await,
         "Admin.list_mirrors" => admin.list_mirrors().await,
-        "Admin.check_mirror" => admin.check_mirror(MISSING, &MirrorOptions::default()).await,
-        "Admin.put_mirror" => admin.put_mirror(MISSING, &MirrorOptions::default()).await,
-        "Admin.describe_mirror" => admin.describe_mirror(MISSING).await,
-        "Admin.verify_mirror" => admin.verify_mirror(MISSING, &[], &AtomicU64::new(0)).await,
-        "Admin.pause_mirror" => admin.pause_mirror(MISSING).await,
-        "Admin.resume_mirror" => admin.resume_mirror(MISSING, false).await,
-        "Admin.take_mirrored_group" => admin.take_mirrored_group(MISSING, &names.odd, false).await,
-        "Admin.return_mirrored_group" => admin.return_mirrored_group(MISSING, &names.odd, false).await,
-        "Admin.promote_mirror" => admin.promote_mirror(MISSING, &Promotion::default()).await,
-        "Admin.delete_mirror" => admin.delete_mirror(MISSING).await,
+        "Admin.check_mirror" => admin.check_mirror(&given(), &options()).await,
+        "Admin.put_mirror" => admin.put_mirror(&given(), &options()).await,
+        "Admin.describe_mirror" => admin.describe_mirror(&given()).await,
+        "Admin.verify_mirror" => admin.verify_mirror(&given(), &[], &AtomicU64::new(0)).await,
+        "Admin.pause_mirror" => admin.pause_mirror(&given()).await,
+        "Admin.resume_mirror" => admin.resume_mirror(&given(), false).await,
+        "Admin.take_mirrored_group" => admin.take_mirrored_group(&given(), &given(), false).await,
+        "Admin.return_mirrored_group" => admin.return_mirrored_group(&given(), &given(), false).await,
+        "Admin.promote_mirror" => admin.promote_mirror(&given(), &Promotion::default()).await,
+        "Admin.delete_mirror" => admin.delete_mirror(&given()).await,
     }
 }
 
@@ -175,7 +189,10 @@ pub(crate) fn of_schemas<'a>(registry: &'a Registry, names: &'a Names) -> Vec<Ca
         "Registry.subjects" => registry.subjects(Deleted::Excluded).await,
         "Registry.versions" => registry.versions(subject, Deleted::Excluded).await,
         "Registry.version, Registry.import" => registry.import(&registry.version(subject, None).await?).await,
-        "Registry.id_of" => registry.id_of([0; 16]).await,
+        "Registry.id_of" => {
+            let guid = u128::from_str_radix(&names.given.borrow(), 16)?;
+            registry.id_of(guid.to_be_bytes()).await
+        },
         "Registry.set_compatibility" => registry.set_compatibility(Some(subject), "NONE").await,
         "Registry.compatibility" => registry.compatibility(Some(subject)).await,
         "Registry.set_mode" => registry.set_mode("READWRITE").await,

@@ -1,5 +1,6 @@
 //! Makes the public calls that `testing/sdks/calls.py` asks for.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -17,6 +18,8 @@ pub(crate) struct Names {
     pub(crate) topic: String,
     pub(crate) jobs: String,
     pub(crate) odd: String,
+    /// The argument that a setup has prepared for the current call.
+    pub(crate) given: RefCell<String>,
 }
 
 /// Builds calls from expressions of the type `Result`. Only the results of the first form are compared.
@@ -38,7 +41,12 @@ where
 }
 
 pub(crate) async fn make(client: Client, topic: &str, odd: &str) -> anyhow::Result<()> {
-    let names = Names { topic: topic.to_owned(), jobs: format!("{topic}-jobs"), odd: odd.to_owned() };
+    let names = Names {
+        topic: topic.to_owned(),
+        jobs: format!("{topic}-jobs"),
+        odd: odd.to_owned(),
+        given: RefCell::default(),
+    };
     let (admin, registry, queue) = (client.admin(), client.registry(), client.queue(odd));
     let calls: Vec<Call<'_>> = [
         data_calls::of_topics(&client, &names),
@@ -58,7 +66,9 @@ pub(crate) async fn make(client: Client, topic: &str, odd: &str) -> anyhow::Resu
     // Meanwhile, the runtime must notice connections that are closed.
     let read_line = || tokio::task::spawn_blocking(|| std::io::stdin().lines().next());
     while let Some(line) = read_line().await?.transpose()? {
-        let (_, call) = calls.iter().find(|(name, _)| *name == line).context("unknown call")?;
+        let (wanted, given) = line.split_once('\t').unwrap_or((&line, "missing"));
+        names.given.replace(given.to_owned());
+        let (_, call) = calls.iter().find(|(name, _)| *name == wanted).context("unknown call")?;
         print(call().await.map_or_else(|error| failure(&error), |result| json!({ "result": result })));
     }
     Ok(())

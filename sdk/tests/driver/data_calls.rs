@@ -25,7 +25,7 @@ pub(crate) const FIRST: PartitionIndex = PartitionIndex(0);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(crate) fn of_topics<'a>(client: &'a Client, names: &'a Names) -> Vec<Call<'a>> {
-    let Names { topic: name, jobs, odd } = names;
+    let Names { topic: name, jobs, odd, .. } = names;
     let (topic, key) =
         (move || client.topic(name.as_str()), move || client.topic(name.as_str()).key(odd.as_str()));
     calls! { compared:
