@@ -43,8 +43,6 @@ pub struct CompactionPlanner {
     abandoned: BTreeMap<Claim, usize>,
     /// The size of plans that the last request has named.
     bytes_max: Option<u64>,
-    /// Whether the last request had no lease. Several such workers would get the same rounds.
-    has_old_worker: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -91,7 +89,6 @@ impl CompactionPlanner {
     ) -> Result<CompactionPlan, Problem> {
         let incarnation = state.cluster()?.incarnation;
         self.release_ended(state, now);
-        self.has_old_worker = request.lease.is_none();
         self.bytes_max = request.bytes_max;
 
         let shares_objects =
@@ -166,23 +163,20 @@ impl CompactionPlanner {
         let bytes = free.map(|candidate| candidate.bytes.min(plan_bytes)).fold(0, u64::saturating_add);
         let erasure_waits = !self.is_erasing() && due_erasures(state, now).next().is_some();
         let waiting = bytes.div_ceil(plan_bytes) + u64::from(erasure_waits);
-        let waiting = if self.has_old_worker { waiting.min(1) } else { waiting };
 
         let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
         (self.tasks.len() as u64 + waiting).min(workers_max(JobKind::CompactKeys, level) as u64)
     }
 
-    /// The round for a worker without a lease. It ends its job when it meets a damaged partition again, so it gets all partitions
-    /// in one order.
+    /// The round for a worker up to version 0.5, which is the only one at its level. It ends its job when it meets a damaged
+    /// partition again, so it gets all partitions in one order.
     fn next_round(
         &mut self,
         state: &State,
         after: Option<TopicPartition>,
         now: Timestamp,
     ) -> Option<CompactionRound> {
-        let claimed = self.claimed(state);
         let round = partitions_from(state, after.or_else(|| self.last_of(state, Class::Other)))
-            .filter(|partition| !claimed.contains(&partition.on))
             .find_map(|partition| plan_round(state, &compaction_candidate(state, partition, now)?))?;
         self.after.insert(Class::Other, round.on);
         Some(round)

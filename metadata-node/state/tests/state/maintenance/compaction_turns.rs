@@ -147,7 +147,6 @@ fn workers_get_different_partitions_and_only_as_many_start_as_there_are_plans() 
         leases.push(lease);
     }
     assert!(!leader.needs_worker());
-    assert_eq!(leader.ask(&PlanCompaction::default()), [], "an old worker avoids them too");
     leader.writer.cluster.state = read_snapshot(&snapshot_bytes(&leader.writer.cluster.state)).unwrap();
     assert_eq!(indexes(&leader.plan(leases[1], 2)), [2, 3], "the reply was lost");
 
@@ -158,12 +157,7 @@ fn workers_get_different_partitions_and_only_as_many_start_as_there_are_plans() 
 }
 
 #[test]
-fn workers_without_leases_in_their_requests_and_those_of_earlier_levels_compact_alone() {
-    let mut leader = Leader::new(FeatureLevel::CURRENT, 5, &WITH_LAG);
-    leader.take("old").unwrap();
-    leader.ask(&PlanCompaction { bytes_max: Some(SLICE_BYTES), ..PlanCompaction::default() });
-    assert!(!leader.needs_worker());
-
+fn one_worker_compacts_at_a_level_that_admits_workers_of_version_0_5() {
     let mut leader = Leader::new(FeatureLevel(14), 5, &WITH_LAG);
     let lease = leader.take("a").unwrap();
     assert_eq!(indexes(&leader.plan(lease, 2)), [0, 1]);
