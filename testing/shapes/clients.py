@@ -37,7 +37,7 @@ def produce(run: Run) -> None:
     started = time.monotonic()
     with run.measure():
         for number in range(run.size):
-            run.check_budget()
+            run.check()
             lines = LONG_RUN_LINES if number % 10 == 0 else 1
             file.write_text("".join(f"{value(line, VALUE_BYTES)}\n" for line in range(written, written + lines)))
             run.cluster.carnax("produce", "events", "--file", str(file))

@@ -7,7 +7,7 @@ import random
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -58,6 +58,7 @@ class Run:
         [self.node], [self.frontend] = self.cluster.nodes, self.cluster.frontends
         self.frontend.timeout = DEADLINE_SECONDS
         self.cache_options: list[str] = []
+        self.sampling: Future[None] | None = None
 
     def start(self, data_bytes: int | None, latency_ms: int = 0) -> None:
         """Without the size of the data, the frontends have their default cache."""
@@ -76,7 +77,7 @@ class Run:
         return worker
 
     def call(self, method: str, path: str, body: object = None) -> Any:
-        self.check_budget()
+        self.check()
         return self.frontend.call(method, f"/v1/{path}", body)
 
     def configure(self, settings: dict[str, int]) -> None:
@@ -87,7 +88,7 @@ class Run:
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
         def is_reached() -> object:
-            self.check_budget()
+            self.check()
             return condition()
 
         wait_for(what, is_reached, LOAD_SECONDS_MAX, pause_seconds=0.25)
@@ -99,25 +100,29 @@ class Run:
     def measure(self) -> Iterator[None]:
         """Measures the block, while the bystander runs. The costs of its jobs are subtracted, except for their CPU time."""
         bystander = Bystander(self.frontend)
-        self.take_store_costs()
-        before = self.counters()
-        bystander.run_job()
-        job_costs = self.counters() - before + self.take_store_costs()
+        # Background work can coincide with a job, so each cost is the lowest of three.
+        job_costs = self.job_costs(bystander) & self.job_costs(bystander) & self.job_costs(bystander)
         del job_costs["CPU µs"]
         jobs_before = bystander.jobs
         ended = threading.Event()
         with ThreadPoolExecutor(1) as pool:
-            sampling = pool.submit(self.sample, self.counters(), bystander, ended)
+            self.sampling = pool.submit(self.sample, self.counters(), bystander, ended)
             try:
                 yield
             finally:
                 ended.set()
-                sampling.result()
+                self.sampling.result()
                 self.result.totals += self.take_store_costs()
                 self.result.totals -= Counter({name: cost * (bystander.jobs - jobs_before) for name, cost in job_costs.items()})
                 self.note("node MiB", self.node.peak_mib)
                 self.note("frontend MiB", max(server.peak_mib for server in self.frontends()))
                 self.note("bystander ms", bystander.longest_seconds * 1_000)
+
+    def job_costs(self, bystander: Bystander) -> Counter[str]:
+        self.take_store_costs()
+        before = self.counters()
+        bystander.run_job()
+        return self.counters() - before + self.take_store_costs()
 
     def sample(self, previous: Counter[str], bystander: Bystander, ended: threading.Event) -> None:
         """Adds only increases, because snapshots shorten the log."""
@@ -150,6 +155,9 @@ class Run:
         costs = {"GETs": get["requests"] + store["head"]["requests"], "PUTs": put["requests"], "read": get["bytes"], "written": put["bytes"]}
         return Counter({name: round(value) for name, value in costs.items()})
 
-    def check_budget(self) -> None:
+    def check(self) -> None:
+        """Ends the run if the bystander or a server has failed, or if the CPU time is over."""
+        if self.sampling is not None and self.sampling.done():
+            assert self.sampling.exception() is None, self.sampling.exception()
         if self.result.totals["CPU µs"] > self.budget_seconds * 1e6:
             raise BudgetError

@@ -20,7 +20,8 @@ SPARSENESS = 20
 # Leases must not expire on a slow machine.
 LEASE_MS = 3_600_000
 RETRY_SPREAD_MS = 1_000
-DUE_PER_MS = 50
+# Jobs that become due in a millisecond. A worker can keep up with the second rate.
+BACKLOG_RATE, LIVE_RATE = 100, 20
 CLOCK_MARGIN_MS = 100
 
 
@@ -37,7 +38,7 @@ def schedule(run: Run, due: int, value_bytes: int, is_live: bool = False) -> lis
     append. If the machine is too slow for that, the jobs are purged and scheduled later.
     """
     ranks = arranged(run, run.size)
-    spread_ms, lead_ms = max(500, due // DUE_PER_MS), 1_000 + run.size // 25
+    spread_ms, lead_ms = max(500, due // (LIVE_RATE if is_live else BACKLOG_RATE)), 1_000 + run.size // 25
     while True:
         start = now_ms() + lead_ms
         times = (start + (rank * spread_ms // due if rank < due else DAY_MS + rank) for rank in ranks)
@@ -192,7 +193,7 @@ def shared(run: Run) -> None:
     with deliveries(run, expected, RECEIVE_MAX) as responses, ShareConsumer(settings) as member:
         member.subscribe(["jobs"])
         while left > 0:
-            run.check_budget()
+            run.check()
             messages = wait_for("jobs of the member", lambda: member.poll(1), pause_seconds=0)
             responses.append([number_of((message.value() or b"").decode()) for message in messages])
             for message in messages:

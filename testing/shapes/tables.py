@@ -73,10 +73,10 @@ def purged(run: Run) -> None:
 
 
 def hourly(run: Run) -> None:
-    """A table with hourly partitions. A twentieth of the rows is late by up to three days. The size is the number of exports after the first."""
+    """A table with hourly partitions. The size is the number of further exports, in which a twentieth of the rows is up to three days late."""
 
     def record(number: int) -> Record:
-        is_late = run.shape == "late" and run.random.random() < 0.05
+        is_late = run.shape == "late" and number >= EXPORT_ROWS and run.random.random() < 0.05
         return {"value": row(number), "timestamp": now - is_late * run.random.randrange(3 * DAY_MS)}
 
     def export_part(part: int) -> None:
@@ -103,7 +103,7 @@ LOADS = [
         "update",
         ("ordered", "shuffled", "skewed"),
         size=50_000,
-        reasons={"read": "an export reads the key index, which has 16 bytes for each row, around the changed keys"},
+        reasons={"read": "an export reads 4 bytes of the key index for each row, unless they are cached"},
     ),
     Load(
         "tables-purge",

@@ -44,7 +44,7 @@ def transactions(run: Run) -> None:
 
     with run.measure():
         for number in range(run.size):
-            run.check_budget()
+            run.check()
             writer = run.random.randrange(PRODUCERS) if run.shape == "shuffled" else int(run.shape == "late" and number > 0)
             if writer in open_numbers:
                 end(writer)
