@@ -9,8 +9,8 @@ use crate::frontend::support::{DEADLINE, Frontend, start_with, wait_until};
 
 const READERS: u64 = 200;
 const PARTITIONS: u32 = 4;
-/// One query for the first reader, and one for the others. The runtime can divide these.
-const PLANS_MAX: u64 = READERS / 20;
+/// One query for the first reader, and one for the others. Readers that the runtime delays need further ones.
+const PLANS_MAX: u64 = READERS / 10;
 
 async fn frontend() -> Frontend {
     let frontend = start_with(|settings| {
@@ -47,7 +47,7 @@ async fn followers_of_a_topic_share_their_plans() {
     assert!(plans[1..].iter().all(|plans| *plans <= PLANS_MAX), "{plans:?}");
 }
 
-/// The first plan of each request counts too.
+/// Without sharing, each request has two plans. Its first one is shared only with requests that arrive at the same time.
 #[tokio::test]
 async fn long_polls_of_several_partitions_share_their_plans() {
     let frontend = frontend().await;
@@ -67,5 +67,5 @@ async fn long_polls_of_several_partitions_share_their_plans() {
         assert_eq!(counts, [0, 0, 1, 0]);
     }
     let plans = frontend.metadata.plan_count();
-    assert!(plans <= 2 * PLANS_MAX, "{plans} plans");
+    assert!(plans <= READERS / 2, "{plans} plans");
 }

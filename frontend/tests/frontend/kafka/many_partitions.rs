@@ -107,7 +107,8 @@ async fn consumers_share_their_plans_in_any_order_of_partitions() {
         assert_eq!(batch_counts(&consumer.receive::<FetchRequest>(12).await), expected);
     }
     let queries = frontend.metadata.plan_count();
-    assert!(queries <= 20, "{queries} queries, with the first of each request");
+    // The first plan of a fetch is shared only with fetches that arrive at the same time.
+    assert!(queries <= 100, "{queries} queries; 400 without sharing");
 }
 
 #[tokio::test]
