@@ -66,7 +66,8 @@ COMMANDS = {
     "schema get": "ODD",
     "schema import": "GIVEN",
     "schema delete": "ODD",
-    "login": "--no-browser --port 0",
+    # A login is not signed, because its token would be of no use behind a function URL with IAM.
+    "login": "--no-browser --port 0 --endpoint http://127.0.0.1:PORT",
     "whoami": "",
     "token create": "--grant read:topic/TOPIC",
     "token list": "",
