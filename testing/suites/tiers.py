@@ -51,7 +51,11 @@ DISCOVERED = {
 # They name files without running them.
 OWN_FILES = {"testing/suites/tiers.py", "testing/suites/test_tiers.py"}
 # The folders that scripts add to PYTHONPATH.
-IMPORT_PATHS = {"testing/serverless": ["testing/sdks", "testing/faults"], "testing/deployments": ["infra/deploy"], "testing/shapes": ["testing/tables"]}
+IMPORT_PATHS = {
+    "testing/serverless": ["testing/sdks", "testing/faults"],
+    "testing/deployments": ["infra/deploy"],
+    "testing/shapes": ["testing/tables"],
+}
 TEST_FILE = re.compile(
     r"""(^testing/.* | /(tests?|benches)/.* | (^|/)test_[^/]*) \.(py|sh)$
         | [._](test|tftest)\.(?!rs$)\w+$
