@@ -175,6 +175,8 @@ def consume_with_kafka_python(topic: str, group: str) -> None:
     import kafka
 
     consumer = kafka.KafkaConsumer(topic, **python_settings(), group_id=group, auto_offset_reset="earliest")
+    # Version 3.0 can otherwise join without the metadata of the topic, and then stall: see docs/kafka/clients.md.
+    consumer.partitions_for_topic(topic)
     stopped = end_of_input()
     while not stopped.is_set():
         show_batches(consumer.poll(POLL_MS).values())
