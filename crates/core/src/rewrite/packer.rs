@@ -120,10 +120,12 @@ impl Packer {
     ) -> Result<(), RecordRefused> {
         let delta =
             u32::try_from(offset.since(self.next)).expect("a batch is ended before it spans too much");
-        let new = || OpenBatch {
-            builder: BatchBuilder::for_stored(bytes_max).isolating_scheduled(),
-            compression,
-            is_oversized: bytes_max > PACKED_BATCH_BYTES,
+        let new = || {
+            let builder = BatchBuilder::for_stored(bytes_max);
+            // Small batches compress badly, so the result could be a hundred times larger than its source.
+            let builder =
+                if compression == Compression::None { builder.isolating_scheduled() } else { builder };
+            OpenBatch { builder, compression, is_oversized: bytes_max > PACKED_BATCH_BYTES }
         };
         self.open.get_or_insert_with(new).builder.push_at(delta, record)
     }
@@ -156,6 +158,25 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::record::{DELIVER_AT_HEADER, Header};
+
+    #[test]
+    fn scheduled_records_get_small_batches_only_without_compression() {
+        let record = Record {
+            offset_delta: 0,
+            timestamp: Timestamp::EPOCH,
+            key: None,
+            value: Some(vec![7; 10_000].into()),
+            headers: vec![Header { key: DELIVER_AT_HEADER.into(), value: Some("1800000000000".into()) }],
+        };
+        for (compression, batches) in [(Compression::None, 20), (Compression::Lz4, 1)] {
+            let mut packer = Packer::new(Offset::ZERO);
+            for offset in 0..20 {
+                packer.pack(&record, Timestamp::EPOCH, Offset(offset), compression).unwrap();
+            }
+            assert_eq!(packer.finish(Offset(20)).len(), batches, "{compression:?}");
+        }
+    }
 
     #[test]
     fn long_gaps_become_batches_without_records_and_large_records_get_their_own_batch() {
