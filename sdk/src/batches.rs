@@ -6,8 +6,8 @@ use bytes::Bytes;
 use carnax_core::record::{BatchBuilder, Compression, NewRecord, RecordRefused};
 
 /// The records of one partition, in batches of at most `batch_bytes` before compression. A larger record gets its own
-/// batch of at most `batch_bytes_max`. Records with a delivery time get small batches, because queues read them one by one.
-/// The result can be appended with [`Raw`](crate::Raw).
+/// batch of at most `batch_bytes_max`. Without compression, records with a delivery time get small batches, because
+/// queues read them one by one. The result can be appended with [`Raw`](crate::Raw).
 #[derive(Debug)]
 pub struct Batches {
     batch_bytes: usize,
@@ -24,7 +24,7 @@ impl Batches {
             batch_bytes,
             batch_bytes_max,
             compression,
-            current: BatchBuilder::new(batch_bytes).isolating_scheduled(),
+            current: new_builder(batch_bytes, compression),
             complete: Vec::new(),
         }
     }
@@ -51,8 +51,7 @@ impl Batches {
     }
 
     fn complete_current(&mut self) {
-        let next = BatchBuilder::new(self.batch_bytes).isolating_scheduled();
-        let current = mem::replace(&mut self.current, next);
+        let current = mem::replace(&mut self.current, new_builder(self.batch_bytes, self.compression));
         if !current.is_empty() {
             self.complete.push(current.build(self.compression));
         }
@@ -68,6 +67,12 @@ impl Batches {
     }
 }
 
+/// Small batches compress badly, so a request could become a hundred times larger.
+fn new_builder(bytes: usize, compression: Compression) -> BatchBuilder {
+    let builder = BatchBuilder::new(bytes);
+    if compression == Compression::None { builder.isolating_scheduled() } else { builder }
+}
+
 #[cfg(test)]
 mod tests {
     use carnax_core::record::{Batch, DELIVER_AT_HEADER, Header};
@@ -76,18 +81,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_scheduled_records_get_small_batches() {
+    fn only_uncompressed_scheduled_records_get_small_batches() {
         let scheduled = [Header { key: DELIVER_AT_HEADER.into(), value: Some("1800000000000".into()) }];
-        let mut batches = Batches::new(1 << 20, 1 << 20, Compression::None);
-        for index in 0..300 {
-            let headers = if (100..130).contains(&index) { &scheduled[..] } else { &[] };
-            let value = vec![0; if index == 115 { 50_000 } else { 1_000 }];
-            batches
-                .push(&NewRecord { timestamp: Timestamp::EPOCH, key: None, value: Some(&value), headers })
-                .unwrap();
+        for (compression, expected) in
+            [(Compression::None, &[100, 15, 1, 15, 169][..]), (Compression::Lz4, &[300][..])]
+        {
+            let mut batches = Batches::new(1 << 20, 1 << 20, compression);
+            for index in 0..300 {
+                let headers = if (100..130).contains(&index) { &scheduled[..] } else { &[] };
+                let value = vec![0; if index == 115 { 50_000 } else { 1_000 }];
+                batches
+                    .push(&NewRecord { timestamp: Timestamp::EPOCH, key: None, value: Some(&value), headers })
+                    .unwrap();
+            }
+            let counts: Vec<u32> =
+                Batch::parse_all(batches.finish()).unwrap().iter().map(Batch::record_count).collect();
+            assert_eq!(counts, expected);
         }
-        let counts: Vec<u32> =
-            Batch::parse_all(batches.finish()).unwrap().iter().map(Batch::record_count).collect();
-        assert_eq!(counts, [100, 15, 1, 15, 169]);
     }
 }
