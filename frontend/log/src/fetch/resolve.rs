@@ -51,7 +51,7 @@ impl Fetch {
         Ok(Target::new(request, topic))
     }
 
-    async fn topic_of(&self, request: &FetchRequest) -> Result<Arc<Topic>, Problem> {
+    pub(super) async fn topic_of(&self, request: &FetchRequest) -> Result<Arc<Topic>, Problem> {
         let mut topic = self.topics.get(&request.topic).await?;
         if topic.check_partition(request.partition).is_err()
             || request.topic_id.is_some_and(|expected| expected != topic.id)

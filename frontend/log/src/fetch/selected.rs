@@ -39,6 +39,7 @@ use tokio::time::Instant;
 use super::failure::{ReadFailure, lost_object};
 use super::memory::MemoryPermit;
 use super::read::{MISSING_OBJECTS_MAX, SliceRead, damaged_records};
+use super::target::Target;
 use super::{Fetch, FetchRequest, Fetched, FetchedBatch};
 use cut::{Copying, cut};
 use extents::Planned;
@@ -75,6 +76,8 @@ pub(crate) struct ReadLimits<'a> {
     pub(crate) time: Duration,
     /// Its quotas can lower the bytes.
     pub(crate) token: Option<&'a TokenId>,
+    /// Whether the quotas of the token and the topics apply.
+    pub(crate) obeys_quotas: bool,
 }
 
 /// What was read of a selection.
@@ -135,7 +138,13 @@ impl Fetch {
                 token: limits.token.cloned(),
                 ..FetchRequest::new(topic.clone(), Some(on.topic), on.partition, from)
             };
-            partitions.push(Planned::new(selection, self.resolve(request).await));
+            let target = if limits.obeys_quotas {
+                self.resolve(request).await
+            } else {
+                let topic = self.topic_of(&request).await;
+                topic.map(|topic| Target::new(request, topic))
+            };
+            partitions.push(Planned::new(selection, target));
         }
 
         let (mut missing, mut attempts) = (BTreeSet::new(), 0);

@@ -6,18 +6,21 @@
 //! Design: `docs/dev/design/deduplication.md`.
 
 use carnax_core::id::{MessageId, TopicId};
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
-use carnax_rpc::{FindOnceRecords, LeasedRange, OnceKey, level};
+use carnax_rpc::{FindOnceRecords, LeasedRange, OnceKey, ReadableRange, level};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::QueueEngine;
 use super::page::{BYTES_MAX, containing};
-use super::read::read_leased;
+use super::read::{READ_TIME_MAX, read_within};
 use crate::append::Appended;
 use crate::append::accept::deduplication::Deduplication;
 use crate::append::accept::{Accept, AppendRequest};
 use crate::fetch::respond::ResponseLimit;
+use crate::fetch::selected::ReadLimits;
 
 impl QueueEngine {
     /// As [`Accept::append`], for a request that can have a once key. Refuses records that do not fit into a response with
@@ -54,9 +57,21 @@ impl QueueEngine {
                 return Ok(lost);
             }
             for messages in client.query(FindOnceRecords { topic, digest: once.digest }).await?.records {
+                if is_as_appended(&messages) {
+                    return Ok(Vec::new());
+                }
                 let range = messages.range;
                 let leased = vec![LeasedRange { messages, deliveries: 0 }];
-                let read = read_leased(&self.components.fetch, leased, BYTES_MAX as u64, None).await?;
+                // Readers that use up the quota of the topic must not stop its writers.
+                let limits = ReadLimits {
+                    max_bytes: BYTES_MAX as u64,
+                    time: READ_TIME_MAX,
+                    token: None,
+                    obeys_quotas: false,
+                };
+                let read =
+                    read_within(&self.components.fetch, leased, limits, |_, _| Offset::ZERO..Offset::ZERO);
+                let read = read.boxed().await?;
                 if containing(&read.holes, range).is_none() {
                     return read.error.filter(|problem| problem.code.retryable()).map_or(Ok(Vec::new()), Err);
                 }
@@ -65,4 +80,10 @@ impl QueueEngine {
             Ok(lost)
         })
     }
+}
+
+/// Whether the slice of a record was never rewritten, so that it still has all its records.
+fn is_as_appended(ReadableRange { range, plan, .. }: &ReadableRange) -> bool {
+    let slice = plan.as_ref().and_then(|plan| plan.slices.first());
+    slice.is_some_and(|slice| !slice.rewritten && slice.base_offset <= range.from)
 }

@@ -70,7 +70,7 @@ pub fn read_leased<'a>(
     max_bytes: u64,
     token: Option<&'a TokenId>,
 ) -> BoxFuture<'a, Result<LeasedRead, Problem>> {
-    let limits = ReadLimits { max_bytes, time: READ_TIME_MAX, token };
+    let limits = ReadLimits { max_bytes, time: READ_TIME_MAX, token, obeys_quotas: true };
     Box::pin(read_within(fetch, leased, limits, |_, _| Offset::ZERO..Offset::ZERO))
 }
 

@@ -146,7 +146,7 @@ impl QueueEngine {
             let refill = self.refill(&queue, reply.unread);
             let settled = settled.get_or_insert(reply.settled);
             let time = READ_TIME_MAX.min(Duration::from_millis(reply.lease_ms.into()) / READ_FRACTION);
-            let limits = ReadLimits { max_bytes, time, token: caller.account() };
+            let limits = ReadLimits { max_bytes, time, token: caller.account(), obeys_quotas: true };
             let (LeasedRead { partitions, memory, .. }, leases) =
                 self.read(reply.leased, leases, limits).await?;
 

@@ -1,5 +1,6 @@
 //! Goal: no acknowledged job is swallowed by a job without a record, or stored where its queue does not read it.
 
+use carnax_object_store::Verb;
 use serde_json::{Value, json};
 
 use super::{messages, put, receipts, receive, settle, start_with_queue, with_queue};
@@ -61,6 +62,26 @@ async fn a_job_without_a_record_holds_its_key_only_if_it_is_running_or_done() {
     for once in ["done", "running", "intact"] {
         assert!(!is_stored(&frontend, once).await, "{once}");
     }
+}
+
+#[tokio::test]
+async fn a_duplicate_reads_only_rewritten_records_and_needs_no_fetch_quota() {
+    let frontend = start_with_queue(json!({})).await;
+    let is_duplicate = async |frontend: &Frontend, key: &str| {
+        enqueue(frontend, "work", key, json!({"key": key, "value": "a"})).await.ok()["duplicate"] == true
+    };
+    for key in ["stays", "gone"] {
+        assert!(!is_duplicate(&frontend, key).await);
+    }
+    let cold = frontend.start_another().await;
+    let gets = frontend.store.calls(Verb::Get);
+    assert!(is_duplicate(&cold, "gone").await);
+    assert_eq!(frontend.store.calls(Verb::Get), gets);
+
+    compact(&frontend, "jobs").await;
+    let config = json!({"config": {"quota.fetch.bytes.per.second": "0"}}).to_string();
+    frontend.call("PATCH", "/v1/topics/jobs", &[], config).await.ok();
+    assert!(is_duplicate(&frontend, "stays").await && !is_duplicate(&frontend, "gone").await);
 }
 
 #[tokio::test]
