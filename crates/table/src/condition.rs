@@ -30,10 +30,12 @@ impl Table {
     /// Whether the table of a compacted topic with so many partitions may have lost rows to
     /// [seeded hashes](KeyKind::SeededBytes).
     pub fn has_confused_keys(&self, partitions: usize) -> bool {
-        let mut manifests = self.progress.manifests.iter();
-        self.progress.has_confused_keys
-            || partitions > 1
-                && manifests.any(|manifest| manifest.contents.is_indexed_for(KeyKind::SeededBytes))
+        self.progress.has_confused_keys || partitions > 1 && self.has_seeded_hashes()
+    }
+
+    /// Whether a data file of a compacted topic has an index with [seeded hashes](KeyKind::SeededBytes).
+    pub fn has_seeded_hashes(&self) -> bool {
+        self.progress.manifests.iter().any(|manifest| manifest.contents.is_indexed_for(KeyKind::SeededBytes))
     }
 
     /// Keeps that doubt when the files with such hashes are gone. A rebuild ends it.

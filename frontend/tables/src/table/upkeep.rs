@@ -23,7 +23,11 @@ impl Tables {
     ) -> BoxFuture<'a, Result<(), Problem>> {
         Box::pin(async move {
             let plan = self.plan(topic).await?;
-            let exported = self.export_backlog(&plan, is_late).await;
+            let renewed = Box::pin(self.renew_indexes(&plan, is_late)).await;
+            if matches!(renewed, Ok(true)) {
+                return Ok(());
+            }
+            let exported = self.export_backlog(&plan, is_late).await.and(renewed.map(drop));
             let rewritten = Box::pin(self.continue_rewrite(&self.plan_again(&plan).await?, is_late)).await;
             if matches!(rewritten, Ok(true)) {
                 // The other work would make it start again.

@@ -3,7 +3,7 @@
 
 use carnax_core::problem::Problem;
 use carnax_table::limits::{RUN_FILE_BYTES_MAX, RUN_RECORD_BYTES_MAX};
-use carnax_table::{Change, Reason, Run};
+use carnax_table::{Change, KeyKind, Reason, Run};
 
 use crate::table::copy::{RowReader, rows};
 use crate::table::plan::Plan;
@@ -30,6 +30,29 @@ impl Tables {
                 return Ok(());
             }
         }
+    }
+
+    /// Copies the files with the key index of an earlier version until `is_late`, but at least one. Returns true if the time has
+    /// ended. Each export would read all these files, which can take longer than its commit deadline.
+    pub(in crate::table) async fn renew_indexes(
+        &self,
+        first: &Plan,
+        is_late: IsLate<'_>,
+    ) -> Result<bool, Problem> {
+        if first.keys() != Some(KeyKind::Bytes) || first.is_paused() {
+            return Ok(false);
+        }
+        let mut table = self.metadata(first, first.table.version).await?;
+        // A rewrite copies them anyway.
+        while table.has_seeded_hashes() && table.rewrite().is_none() {
+            Box::pin(self.purge_some(&self.plan_again(first).await?, 0, is_late)).await?;
+            if is_late() {
+                return Ok(true);
+            }
+            let plan = self.plan_again(first).await?;
+            table = self.metadata(&plan, plan.table.version).await?;
+        }
+        Ok(false)
     }
 
     /// Replaces the file that has waited longest, and other due ones of a similar size, by one.

@@ -253,6 +253,22 @@ async fn a_table_with_the_former_hash_goes_on_and_is_uncertain_until_its_rebuild
 }
 
 #[tokio::test]
+async fn a_worker_replaces_the_former_key_indexes_before_it_exports() {
+    let frontend = start_with_table(json!({"cleanup.policy": "compact", "table.interval.ms": "60000"})).await;
+    frontend.metadata.report_level(14);
+    put(&frontend, "a", Some(1)).await;
+    put(&frontend, "b", Some(2)).await;
+    let former = load(&frontend).await.into_iter().find(|key| key.ends_with(".parquet")).unwrap();
+
+    frontend.metadata.report_level(15);
+    put(&frontend, "a", Some(3)).await;
+    work_after(&frontend, MINUTE * 2).await;
+    assert_eq!(describe(&frontend).await["files"], 3, "the copy, the new row, and a deletion in the copy");
+    assert!(!load(&frontend).await.contains(&former));
+    assert_eq!(numbers(&frontend).await, [2, 3]);
+}
+
+#[tokio::test]
 async fn a_table_gets_delete_files_and_key_indexes_only_after_the_upgrade() {
     let frontend = start_with_table(json!({"cleanup.policy": "compact"})).await;
     for (level, key, n, rows, files) in [
