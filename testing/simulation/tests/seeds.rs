@@ -145,8 +145,8 @@ const CROWDED_EVENTS: [&str; 7] = [
     "copies",
 ];
 
-/// Seeds with wide merge rounds.
-const WIDE: [u64; 2] = [21_170_379, 21_000_215];
+/// Seeds with wide merge rounds. To replace one, search among those with erasure and a `faults_end` above 10 s.
+const WIDE: [u64; 2] = [21_084_107, 21_131_176];
 /// Events that must occur in the seeds above.
 const WIDE_EVENTS: [&str; 6] = [
     "wide plans across aborts",
