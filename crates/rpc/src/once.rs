@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use carnax_core::id::TopicId;
+use carnax_core::id::{MessageId, TopicId};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,8 @@ pub struct FindOnceRecords {
 /// The reply to [`FindOnceRecords`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OnceRecordsFound {
+    /// The job that holds the key.
+    pub job: Option<MessageId>,
     /// Single records. Empty unless the key is held, and would be free without all of them.
     pub records: Vec<ReadableRange>,
 }

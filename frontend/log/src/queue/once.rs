@@ -5,7 +5,7 @@
 //!
 //! Design: `docs/dev/design/deduplication.md`.
 
-use carnax_core::id::{MessageId, TopicId};
+use carnax_core::id::{MessageId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
@@ -36,8 +36,9 @@ impl QueueEngine {
             if let Deduplication::Once { once, lost, .. } = &mut request.deduplication
                 && let Some(first) = appended.slices.first().filter(|_| appended.duplicate)
             {
-                *lost = self.lost_records(first.topic, *once).await?;
-                if !lost.is_empty() {
+                let on = TopicPartition { topic: first.topic, partition: first.partition };
+                if let Some(records) = self.lost_key(MessageId::new(on, first.base_offset), *once).await? {
+                    *lost = records;
                     return accept.append_readable(&request, limit).await;
                 }
             }
@@ -45,18 +46,29 @@ impl QueueEngine {
         })
     }
 
-    /// The records in which the holder of a key waits, if all of them are gone. The caller learns nothing of their contents.
-    pub(super) fn lost_records(
+    /// `None` if a job still holds its key. Otherwise, the missing records that an append must name to get the key. There are none
+    /// if the key was freed or taken over in the meantime.
+    pub(super) fn lost_key(
         &self,
-        topic: TopicId,
+        job: MessageId,
         once: OnceKey,
-    ) -> BoxFuture<'_, Result<Vec<MessageId>, Problem>> {
+    ) -> BoxFuture<'_, Result<Option<Vec<MessageId>>, Problem>> {
         Box::pin(async move {
-            let (client, mut lost) = (&self.components.client, Vec::new());
+            let client = &self.components.client;
             if !client.has_level(level::JOB_IDENTITY).await? {
-                return Ok(lost);
+                return Ok(None);
             }
-            for messages in client.query(FindOnceRecords { topic, digest: once.digest }).await?.records {
+            let found = client.query(FindOnceRecords { topic: job.on.topic, digest: once.digest }).await?;
+            let lost = self.lost_records(found.records).await?;
+            Ok((found.job != Some(job) || !lost.is_empty()).then_some(lost))
+        })
+    }
+
+    /// The ids of some records, if all of them are gone. The caller learns nothing of their contents.
+    fn lost_records(&self, records: Vec<ReadableRange>) -> BoxFuture<'_, Result<Vec<MessageId>, Problem>> {
+        Box::pin(async move {
+            let mut lost = Vec::new();
+            for messages in records {
                 if is_as_appended(&messages) {
                     return Ok(Vec::new());
                 }

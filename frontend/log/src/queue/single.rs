@@ -105,7 +105,7 @@ impl<'a> Messages<'a> {
         let found =
             self.client().query(FindOnceKey { queue: self.queue.clone(), topics, digest: once.digest }).await;
         let Some(job) = found.map_err(|problem| named(self.queue, problem))?.job else { return Ok(None) };
-        Ok(self.queues.lost_records(job.on.topic, once).await?.is_empty().then_some(job))
+        Ok(self.queues.lost_key(job, once).await?.is_none().then_some(job))
     }
 
     /// Changes the messages to which a change applies, and returns a result for each id. The keys of a rescheduling are filled

@@ -85,6 +85,25 @@ async fn a_duplicate_reads_only_rewritten_records_and_needs_no_fetch_quota() {
 }
 
 #[tokio::test]
+async fn concurrent_appends_replace_a_job_without_a_record_once_and_get_the_same_id() {
+    let frontend = start_with_queue(json!({})).await;
+    enqueue(&frontend, "work", "k", json!({"key": "gone", "value": "old"})).await.ok();
+    compact(&frontend, "jobs").await;
+
+    // Each call starts a little later, so that the replacement falls between the steps of some.
+    let frontend = &frontend;
+    let call = |turn: u32| async move {
+        for _ in 0..turn * 10 {
+            tokio::task::yield_now().await;
+        }
+        enqueue(frontend, "work", "k", json!({"key": "new", "value": "new"})).await.ok()
+    };
+    let replies = futures::future::join_all((0..16).map(call)).await;
+    assert_eq!(replies.iter().filter(|reply| reply["duplicate"] == false).count(), 1);
+    assert!(replies.iter().all(|reply| reply["results"][0]["base_offset"] == 2), "{replies:?}");
+}
+
+#[tokio::test]
 async fn a_dead_job_holds_its_key_as_long_as_its_letter_exists() {
     let frontend = start_with_queue(json!({"dead.letter.topic": "dead"})).await;
     enqueue(&frontend, "work", "k", json!({"key": "gone", "value": "old"})).await.ok();

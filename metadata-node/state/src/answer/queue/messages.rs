@@ -123,7 +123,7 @@ pub fn find_once_records(
     let (queues, level) = (&state.groups.queues, state.feature_level().unwrap_or(FeatureLevel::CURRENT));
     let holder = |lost: &[MessageId]| state.once_holder(level, now, (request.topic, request.digest), lost);
     let Some(job) = holder(&[]).map(|first| first.id(request.topic)) else {
-        return Ok(OnceRecordsFound { records: Vec::new() });
+        return Ok(OnceRecordsFound { job: None, records: Vec::new() });
     };
 
     let names = queues.with_jobs_of(&state.topics, level, job.on);
@@ -138,6 +138,7 @@ pub fn find_once_records(
 
     let mut planner = Planner { state, inline_bytes: 0 };
     Ok(OnceRecordsFound {
+        job: Some(job),
         records: records.into_iter().filter_map(|id| planner.plan(range_of(id))).collect(),
     })
 }
