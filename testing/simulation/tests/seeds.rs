@@ -252,12 +252,12 @@ const BUGS: [Bug; 42] = [
     // In tables.
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
     Bug { first_seed: 14_000_012, ..bug_with("share-older-export", "T2", "tables") },
-    Bug { first_seed: 14_000_102, ..bug_with("sweep-young-files", "T4", "tables") },
+    Bug { first_seed: 14_000_126, ..bug_with("sweep-young-files", "T4", "tables") },
     // Where features meet.
     Bug { first_seed: 15_000_016, ..bug_with("keep-dead-bytes", "erasure", "erasure") },
     Bug { first_seed: 15_000_004, ..bug_with("leak-dead-letters", "access", "tokens") },
     Bug { first_seed: 15_000_119, ..bug_with("queues-share-one-limit", "limits", "full-queues") },
-    Bug { first_seed: 15_000_024, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
+    Bug { first_seed: 15_000_038, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
     Bug {
         first_seed: 23_000_070,
         ..bug_with("dead-job-frees-key", "the simulation did not end: once keys", "once-keys")
