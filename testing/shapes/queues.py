@@ -234,7 +234,7 @@ LOADS = [
         TWO_SHAPES,
         10_000,
         short_size=2_000,
-        at_most=KEPT | FEW_GETS | {"read": RECEIVE_MAX * COLD_BYTES},
+        at_most=KEPT | FEW_GETS | {"read": 100_000},
         at_least=FULL,
         reasons=dict.fromkeys(["GETs", "read", "CPU µs"], SHARED_GETS),
     ),
