@@ -100,7 +100,7 @@ def check_commands(carnax: Carnax, first_offset: int, end: int) -> None:
     assert f"partition 0: ends at offset {end}, readers wait" in carnax.text("topic", "describe", TOPIC)
     for filters in [["--topic", TOPIC], ["--prefix", ID[:-1]], ["--all", "--prefix", ID]]:
         assert [(row["transactional_id"], row["state"]) for row in carnax.documents("transaction", "list", *filters)] == [(ID, "ongoing")]
-    assert re.search(rf"\n{ID} +open +[\d.]+ s +600.0 s\n", carnax.text("transaction", "list", "--topic", TOPIC))
+    assert re.search(rf"\n{ID} +open +[\d.]+ s +10 min\n", carnax.text("transaction", "list", "--topic", TOPIC))
     [described] = carnax.documents("transaction", "describe", ID)
     assert described["partitions"] == [{"topic": TOPIC, "partition": 0, "first_offset": first_offset}], described
     assert carnax.text("transaction", "abort", ID) == f"aborted transaction {described['number']} of {ID}\n"
