@@ -7,6 +7,7 @@ page.py describes the steps. Without the option, a block ends after its Rust pro
 import contextlib
 import os
 import pathlib
+import random
 import re
 import shlex
 import shutil
@@ -25,6 +26,8 @@ from harness.waiting import wait_for
 from page import Command, File, Server, View, matches, parse
 
 HTTP, KAFKA, WEB, DRIVER, LOCALSTACK = "8080", "9092", "8000", "9515", "4566"
+# Some ports stay unused for minutes, so they are below those that the system assigns to other programs.
+PORTS = range(12_000, 20_000)
 STEP_SECONDS = 60
 DEPLOY_SECONDS = 900
 
@@ -118,8 +121,14 @@ class Reader:
 
 
 def free_ports(names: list[str]) -> dict[str, int]:
-    with contextlib.ExitStack() as sockets:
-        return {name: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+    candidates = random.sample(PORTS, len(PORTS))
+    return dict(zip(names, filter(is_free, candidates), strict=False))
+
+
+def is_free(port: int) -> bool:
+    with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        return True
+    return False
 
 
 def wait_for_url(url: str) -> None:
