@@ -44,6 +44,8 @@ class Carnax:
         self.connections = [Connection(cluster.frontends[0].address) for _ in range(CLIENTS)]
         # Otherwise, each acknowledgement is a request of its own.
         self.acknowledges_in_receives = True
+        # On a fast machine, the workers exceed the default. The peers have no such limit.
+        cluster.frontends[0].call("PATCH", "/v1/cluster/settings", {"settings": {"queue.commands.per.second": "100000"}})
 
     async def create(self, queue: str) -> None:
         # The frontend closes those that were idle during the turns of the other systems.
