@@ -15,9 +15,9 @@ use crate::read_cache::Buffers;
 /// The batches whose selected records are copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Copying {
-    /// Uncompressed ones of which less than half is selected.
+    /// Uncompressed batches of which less than half is selected.
     Plain,
-    /// Also such compressed ones.
+    /// Batches of which less than half is selected, with or without compression.
     Compressed,
     /// All, because they are only parts of batches.
     Parts,
@@ -44,7 +44,7 @@ struct Copied {
 /// `wanted` are ascending offsets of the batch, at least one.
 ///
 /// # Errors
-/// The batch has holes and invalid records. Other invalid records are reported to whoever reads them.
+/// The batch has holes and invalid records. Other invalid records are reported when they are decoded.
 pub(super) fn cut(
     stored: &FetchedBatch,
     wanted: &[Range<Offset>],
