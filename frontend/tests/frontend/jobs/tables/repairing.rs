@@ -63,6 +63,7 @@ impl Connector {
         };
         let fields = columns.iter().map(|(name, kind)| match *kind {
             "array" => json!({"field": name, "type": kind, "items": {"type": "int32", "optional": true}}),
+            "strings" => json!({"field": name, "type": "array", "items": {"type": "string"}}),
             "string" => json!({"field": name, "type": kind, "default": "0"}),
             _ => json!({"field": name, "type": kind, "default": 0}),
         });

@@ -245,6 +245,29 @@ async fn a_later_rewrite_does_not_restore_a_former_value_over_a_confirmed_one() 
 }
 
 #[tokio::test]
+async fn former_list_items_follow_a_confirmation_in_a_column_that_is_not_named_like_its_field() {
+    // Beside `A` and `B`, the fields `a` and `b` have the columns `a_2` and `b_2`.
+    for (columns, confirmation, older) in [
+        ("id:int32 A:int32 B:int32 a:strings", json!({"column": "a_2", "default": "[7, 8]"}), ["7", "8"]),
+        ("id:int32 A:int32 B:int32 b:strings", json!({"column": "b_2", "renamed_from": "a_2"}), ["x", "1"]),
+    ] {
+        let mut source = Connector::start("id:int32 A:int32 a:strings B:int32").await;
+        source.send("c", &json!([1, 0, ["x", "1"], 0]));
+        assert_eq!(source.doubts().await, "");
+        configure(&source.frontend, "table.types", "a_2:int,b_2:int").await;
+        assert_eq!(source.values("a_2").await, json!([[null, 1]]));
+        source.columns = columns;
+        source.send("c", &json!([2, 0, 0, ["2"]]));
+        source.confirm(json!([confirmation])).await.ok();
+
+        configure(&source.frontend, "table.types", "a_2:string,b_2:string").await;
+        let name = confirmation["column"].as_str().unwrap();
+        assert_eq!(source.values(name).await, json!([older, ["2"]]));
+        assert_eq!(source.doubts().await, "");
+    }
+}
+
+#[tokio::test]
 async fn a_new_column_with_the_old_name_of_a_renamed_one_gets_no_value_from_older_records() {
     let mut source = Connector::start("id:int32 a:int32 z:string").await;
     configure(&source.frontend, "table.types", "z:int").await;
