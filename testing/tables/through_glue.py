@@ -59,7 +59,7 @@ class PyIceberg:
 
 @dataclass(frozen=True)
 class Trino:
-    connection: Any
+    client: trino_server.Client
 
     @staticmethod
     def settings(glue_url: str) -> dict[str, str]:
@@ -67,13 +67,13 @@ class Trino:
         return {"connector.name": "iceberg", "fs.native-s3.enabled": "true", "iceberg.catalog.type": "glue", **glue}
 
     def rows(self, entry: str) -> Sequence[Sequence[Any]]:
-        return list(self.connection.cursor().execute(f"SELECT * FROM carnax.{DATABASE}.{quoted(entry)}").fetchall())
+        return self.client.rows(f"SELECT * FROM carnax.{DATABASE}.{quoted(entry)}")
 
     def numbers_at(self, entry: str, moment_ms: int) -> list[int] | None:
         moment = datetime.datetime.fromtimestamp(0, datetime.UTC) + datetime.timedelta(milliseconds=moment_ms)
         query = f"SELECT number FROM carnax.{DATABASE}.{quoted(entry)} FOR TIMESTAMP AS OF TIMESTAMP '{moment:%F %T}.{moment_ms % 1000:03} UTC'"
         try:
-            return sorted(number for (number,) in self.connection.cursor().execute(query).fetchall())
+            return sorted(number for (number,) in self.client.rows(query))
         except TrinoQueryError as error:
             if "No version history" in error.message:
                 return None

@@ -2,9 +2,11 @@
 
 import contextlib
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from trino import dbapi
+from trino.exceptions import TrinoQueryError
 
 import jvm
 from deployment import Deployment
@@ -14,23 +16,44 @@ from harness.waiting import wait_for
 PORT = 11881
 
 
+@dataclass(frozen=True)
+class Client:
+    connection: Any
+
+    def rows(self, query: str, **cursor_options: bool) -> list[Any]:
+        """Waits until Trino has a node for the catalog, which can take seconds after its start.
+
+        Only a query that reads a data file shows this, and the catalog can be empty at the start.
+        """
+
+        def attempt() -> tuple[list[Any]] | None:
+            try:
+                return (self.connection.cursor(**cursor_options).execute(query).fetchall(),)
+            except TrinoQueryError as error:
+                if error.error_name in ("SERVER_STARTING_UP", "NO_NODES_AVAILABLE"):
+                    return None
+                raise
+
+        return wait_for("node of Trino with the catalog", attempt, pause_seconds=1)[0]
+
+
 def trino(deployment: Deployment) -> str:
     deployment.create("OrderEvents")
     deployment.append("OrderEvents", [{"value": {"orderId": 1}}])
-    with running(deployment, "OrderEvents") as connection:
-        count = deployment.compare_all("Trino", lambda sql: connection.cursor().execute(sql).fetchall())
+    with running(deployment, "OrderEvents") as client:
+        count = deployment.compare_all("Trino", client.rows)
     return f"{count} tables equal those of DuckDB"
 
 
 @contextlib.contextmanager
-def running(deployment: Deployment, topic: str) -> Iterator[Any]:
+def running(deployment: Deployment, topic: str) -> Iterator[Client]:
     """Takes its settings from the description of a topic's table."""
-    with with_catalog(deployment, deployment.printed_settings(topic, "Trino", deployment.access.token)) as connection:
-        yield connection
+    with with_catalog(deployment, deployment.printed_settings(topic, "Trino", deployment.access.token)) as client:
+        yield client
 
 
 @contextlib.contextmanager
-def with_catalog(deployment: Deployment, catalog: Mapping[str, str]) -> Iterator[Any]:
+def with_catalog(deployment: Deployment, catalog: Mapping[str, str]) -> Iterator[Client]:
     """The catalog `carnax` gets these settings, and those of the test store."""
     cluster, access = deployment.cluster, deployment.access
     host = cluster.store.address
@@ -51,5 +74,5 @@ def with_catalog(deployment: Deployment, catalog: Mapping[str, str]) -> Iterator
     wait_for("start of Trino", lambda: server.running() and "SERVER STARTED" in server.log.read_text(), seconds=600)
     connect: Any = dbapi.connect
     with connect(host=host, port=PORT, user="test", timezone="UTC") as connection:
-        yield connection
+        yield Client(connection)
     server.kill()

@@ -25,24 +25,24 @@ def compare(deployment: Deployment, judge: Judge, seeds: list[Seed]) -> None:
             # Python's dates cannot hold all values, so the rows come as Arrow.
             batches = session.sql(f"SELECT * FROM carnax.topics.`{seed.topic}`")._collect_as_arrow()
             check(judge, seed, "Spark", table, values.rows_of(pyarrow.Table.from_batches(batches)) if batches else [])
-    with trino_server.running(deployment, seeds[0].topic) as connection:
+    with trino_server.running(deployment, seeds[0].topic) as client:
         for seed, whole in tables.items():
             table = whole
             try:
-                rows = read_in_trino(connection, seed, table)
+                rows = read_in_trino(client, seed, table)
             except TrinoQueryError as error:
                 # Trino has 52 bits for the milliseconds of a time with a zone, and also decodes deleted rows.
                 if "Millis overflow" not in str(error.failure_info):
                     raise
                 judge.note(seed, "read in Trino without the times with a zone, which exceed its range")
                 table = whole.drop_columns([field.name for field in whole.schema if "tz=" in str(field.type) and field.name != "_timestamp"])
-                rows = read_in_trino(connection, seed, table)
+                rows = read_in_trino(client, seed, table)
             check(judge, seed, "Trino", table, rows)
 
 
-def read_in_trino(connection: Any, seed: Seed, table: Any) -> list[Row]:
+def read_in_trino(client: trino_server.Client, seed: Seed, table: Any) -> list[Row]:
     query = f"SELECT {', '.join(map(quoted, table.column_names))} FROM carnax.topics.{quoted(seed.topic)}"
-    return [parse(row, pyarrow.struct(table.schema)) for row in connection.cursor(legacy_primitive_types=True).execute(query).fetchall()]
+    return [parse(row, pyarrow.struct(table.schema)) for row in client.rows(query, legacy_primitive_types=True)]
 
 
 def check(judge: Judge, seed: Seed, engine: str, table: Any, actual: list[Row]) -> None:
