@@ -8,6 +8,7 @@ import argparse
 import collections
 import concurrent.futures
 import contextlib
+import faulthandler
 import functools
 import gzip
 import itertools
@@ -18,9 +19,9 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
-from counter import GROUP, INPUT, OUTPUT, TRANSACTION_SECONDS
+from counter import GROUP, INPUT, OUTPUT, TRANSACTION_SECONDS, retry
 from harness import servers
 from harness.network import Loopback
 from harness.servers import Cluster, Server
@@ -34,6 +35,8 @@ PORTION_SECONDS, PORTION_STEPS = 2.0, 20
 PAUSE_SECONDS = TRANSACTION_SECONDS + 3
 FAULTS = [(action, victim) for action in ["kill", "pause"] for victim in ["worker", "frontend", "leader"]]
 SHORT_FAULTS = FAULTS[:3]
+# librdkafka caches the coordinators of this many groups.
+CACHED_GROUPS = 10
 
 Flight = tuple[str, bytes]
 
@@ -153,6 +156,34 @@ def count(pipeline: Pipeline, flights: list[Flight], faults: list[tuple[str, str
     print(f"{len(flights)} flights were counted once. {aborted} counts were aborted, and workers ended {pipeline.restarts} times by themselves.")
 
 
+def outlast_coordinator(cluster: Cluster) -> None:
+    """A producer without a watchdog commits offsets of groups whose cached coordinator has been killed."""
+    groups = [f"cached-{number}" for number in range(CACHED_GROUPS)]
+    memberships = [Consumer({"group.id": group, "log_level": 0}).consumer_group_metadata() for group in groups]
+    producer = Producer({**cluster.kafka_settings(), "transactional.id": "cached", "log_level": 0})
+    producer.init_transactions()
+
+    def commit(offset: int) -> None:
+        for membership in memberships:
+            # The call would ignore a timeout.
+            faulthandler.dump_traceback_later(DEADLINE_SECONDS, exit=True)
+            producer.begin_transaction()
+            producer.produce(OUTPUT, "0", "none")
+            producer.flush()
+            retry(functools.partial(producer.send_offsets_to_transaction, [TopicPartition(INPUT, 0, offset)], membership))
+            retry(producer.commit_transaction)
+        faulthandler.cancel_dump_traceback_later()
+
+    commit(0)
+    cluster.frontends[1].kill()
+    started = time.monotonic()
+    commit(1)
+    for group in groups:
+        offsets = cluster.frontends[0].call("GET", f"/v1/groups/{group}/offsets")["offsets"]
+        assert offsets[0]["offset"] == 1, offsets
+    print(f"{len(groups)} groups got their offsets without the second frontend, after {time.monotonic() - started:.0f} s")
+
+
 def read_flights(path: pathlib.Path, records: int) -> list[Flight]:
     """Repeats the file if it is too short."""
     with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
@@ -175,6 +206,8 @@ def main() -> None:
     with servers.running(arguments.programs, arguments.programs / "carnax-s3-test-server", Loopback()) as cluster:
         with running(cluster, command) as pipeline:
             count(pipeline, flights, SHORT_FAULTS if arguments.short else FAULTS * 2)
+        if not arguments.short:
+            outlast_coordinator(cluster)
 
 
 if __name__ == "__main__":

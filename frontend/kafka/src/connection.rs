@@ -115,6 +115,10 @@ async fn exchange(
             let reason = "frontend withdrawn: object store or metadata nodes unreachable";
             return server.client_log.warn(CLOSED, peer, state.client(), &reason);
         }
+        () = state.awaited_offsets.overdue(&server.services.client) => {
+            let reason = "offsets of a transaction not received: the client may wait for a stopped frontend";
+            return server.client_log.warn(CLOSED, peer, state.client(), &reason);
+        }
         // Ends after the last reply.
         result = writing => result,
         () = async { tokio::join!(reading, responding); std::future::pending().await } => return,

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
+use super::awaited_offsets::AwaitedOffsets;
 use super::deferred_close::DeferredClose;
 use super::failed_appends::{FailedAppends, FailedBatches};
 use super::incoming::Incoming;
@@ -24,6 +25,7 @@ pub(crate) struct ConnectionState {
     /// The first name that the client has given itself, for logs.
     pub(crate) client: OnceLock<String>,
     pub(crate) append_throttle: AppendThrottle,
+    pub(crate) awaited_offsets: AwaitedOffsets,
     pub(crate) deferred_close: DeferredClose,
     pub(crate) failed_appends: FailedAppends,
     pub(crate) failed_forwards: FailedBatches,
@@ -40,6 +42,7 @@ impl ConnectionState {
             expects_bare_credentials: AtomicBool::new(false),
             client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
+            awaited_offsets: AwaitedOffsets::default(),
             deferred_close: DeferredClose::default(),
             failed_appends: FailedAppends::default(),
             failed_forwards: FailedBatches::default(),

@@ -15,6 +15,7 @@ use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
+use super::awaited_offsets::AwaitedOffsets;
 use super::deferred_close::DeferredClose;
 use super::handlers::absent::{self, Reason};
 use super::handlers::configs::alter::OtherEntries;
@@ -64,6 +65,7 @@ pub(crate) struct Call<'a> {
     pub(crate) last_referral: &'a LastReferral,
     pub(crate) idle: &'a IdlePartitions,
     pub(crate) transaction_numbers: &'a TransactionNumbers,
+    pub(crate) awaited_offsets: &'a AwaitedOffsets,
     pub(crate) deferred_close: &'a DeferredClose,
     pub(crate) share_session: &'a ShareSession,
     pub(crate) hung_up: &'a CancellationToken,
@@ -288,9 +290,10 @@ impl<'a> Call<'a> {
     }
 
     fn of_producer(self) -> ProducerRequest<'a> {
-        let Self { server, caller, transaction_numbers: numbers, envelope, .. } = self;
+        let Self { server, caller, transaction_numbers: numbers, awaited_offsets, envelope, .. } = self;
         let software = self.lanes.software;
-        ProducerRequest { server, caller, numbers, software, api: envelope.api, version: envelope.version }
+        let Envelope { api, version, .. } = envelope;
+        ProducerRequest { server, caller, numbers, awaited_offsets, software, api, version }
     }
 
     async fn fetch(self, body: Reader) -> Result<EncodedResponse, DecodeError> {

@@ -17,6 +17,7 @@
 //! Design: `docs/dev/design/kafka-protocol.md`.
 
 mod accept;
+mod awaited_offsets;
 mod broker;
 mod brokers;
 mod client;

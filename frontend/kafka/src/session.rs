@@ -239,6 +239,7 @@ impl Session {
             idle: &self.idle,
             share_session: &self.share,
             transaction_numbers: &self.state.transaction_numbers,
+            awaited_offsets: &self.state.awaited_offsets,
             deferred_close: &self.state.deferred_close,
             hung_up: &self.state.hung_up,
             reservation,

@@ -26,6 +26,7 @@ use carnax_rpc::{AddToTransaction, Call, EndTransaction, OpenTransactionalProduc
 
 use super::topic_lookup::TopicKey;
 use super::{producer_id, repeated};
+use crate::awaited_offsets::AwaitedOffsets;
 use crate::client::software::Software;
 use crate::error;
 use crate::server::{KafkaServer, report};
@@ -43,6 +44,7 @@ pub(crate) struct ProducerRequest<'a> {
     pub(crate) server: &'a KafkaServer,
     pub(crate) caller: &'a Caller,
     pub(crate) numbers: &'a TransactionNumbers,
+    pub(crate) awaited_offsets: &'a AwaitedOffsets,
     pub(crate) software: Software,
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
@@ -85,6 +87,7 @@ impl ProducerRequest<'_> {
 
     /// EndTxn.
     pub(crate) async fn end(self, request: &EndTxnRequest) -> EndTxnResponse {
+        self.awaited_offsets.note_ended();
         let (error, producer_id, producer_epoch) = with_pair(self.try_to_end(request).await);
         EndTxnResponse { error, producer_id, producer_epoch }
     }

@@ -52,7 +52,11 @@ impl ProducerRequest<'_> {
     async fn try_to_add_group(self, request: &AddOffsetsToTxnRequest) -> Result<(), KafkaError> {
         let (id, pair) = self.producer(&request.producer).await?;
         let group = Some(check_group(self.server, self.caller, Operation::Read, &request.group_id).await?);
-        self.numbers.learn(self.command(AddToTransaction { id, pair, partitions: Vec::new(), group }).await?);
+        let command = AddToTransaction { id: id.clone(), pair, partitions: Vec::new(), group };
+        self.numbers.learn(self.command(command).await?);
+        if self.software.is_librdkafka() {
+            self.awaited_offsets.note_group_added(id);
+        }
         Ok(())
     }
 

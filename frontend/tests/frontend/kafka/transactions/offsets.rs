@@ -6,8 +6,8 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, ConsumerGroupHeartbeatRequest, GroupId, JoinGroupRequest, OffsetFetchRequest,
-    TxnOffsetCommitRequest,
+    AddOffsetsToTxnRequest, ApiVersionsRequest, ConsumerGroupHeartbeatRequest, GroupId, JoinGroupRequest,
+    OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 
 use super::Protocol::{V1, V2};
@@ -100,6 +100,30 @@ async fn an_offset_is_unstable_until_its_transaction_ends() {
         }
         Producer::open(&frontend, "x", protocol).await;
         assert_eq!(stage(&mut producer, "g", "a", 7).await, INVALID_PRODUCER_EPOCH);
+    }
+}
+
+#[tokio::test]
+async fn librdkafka_loses_its_connection_if_its_offsets_do_not_arrive() {
+    let frontend = start_with_topics().await;
+    let begin = async |id: &str, software: &str| {
+        let mut producer = Producer::open(&frontend, id, V1).await;
+        let versions = ApiVersionsRequest::default().with_client_software_name(text(software));
+        producer.kafka.call(3, &versions.with_client_software_version(text("2.16.0"))).await;
+        assert_eq!(add_group(&mut producer, "g").await, 0);
+        producer
+    };
+    let java = begin("java", "apache-kafka-java").await;
+    let staged = begin("staged", "librdkafka").await;
+    assert_eq!(stage(&mut staged.elsewhere(&frontend).await, "g", "b", 1).await, 0);
+    let mut ended = begin("ended", "librdkafka").await;
+    assert_eq!(ended.end(ABORT).await, 0);
+
+    let mut waiting = begin("waiting", "librdkafka").await;
+    waiting.kafka.assert_closed().await;
+    assert_eq!(stage(&mut waiting.elsewhere(&frontend).await, "g", "a", 1).await, 0);
+    for mut connected in [java, staged, ended] {
+        assert_eq!(connected.add("a").await, 0);
     }
 }
 
