@@ -1,13 +1,14 @@
 //! What the tasks of a connection know about each other.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
+use carnax_frontend_log::append::failed_batches::FailedBatches;
 use tokio_util::sync::CancellationToken;
 
 use super::awaited_offsets::AwaitedOffsets;
 use super::deferred_close::DeferredClose;
-use super::failed_appends::{FailedAppends, FailedBatches};
+use super::failed_appends::FailedAppends;
 use super::incoming::Incoming;
 use super::recreated_topics::RecreatedTopics;
 use super::throttle::AppendThrottle;
@@ -29,6 +30,7 @@ pub(crate) struct ConnectionState {
     pub(crate) deferred_close: DeferredClose,
     pub(crate) failed_appends: FailedAppends,
     pub(crate) failed_forwards: FailedBatches,
+    pub(crate) failed_submissions: Arc<FailedBatches>,
     pub(crate) recreated_topics: RecreatedTopics,
     pub(crate) transaction_numbers: TransactionNumbers,
 }
@@ -46,6 +48,7 @@ impl ConnectionState {
             deferred_close: DeferredClose::default(),
             failed_appends: FailedAppends::default(),
             failed_forwards: FailedBatches::default(),
+            failed_submissions: Arc::default(),
             recreated_topics: RecreatedTopics::default(),
             transaction_numbers: TransactionNumbers::default(),
         }

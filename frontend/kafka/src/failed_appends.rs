@@ -10,24 +10,15 @@
 //! Design: `docs/dev/design/kafka-producers.md`.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{KafkaProducerId, PartitionIndex};
-use carnax_core::problem::Problem;
-use carnax_core::record::BatchHeader;
-use carnax_frontend_log::append::accept::partitions::PartitionAppend;
+use carnax_frontend_log::append::failed_batches::{EARLIER_FAILURE, PARTITIONS_MAX, hash_of};
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::produce::ProduceResponse;
-use carnax_rpc::BatchStamp;
 
 /// An idempotent producer has at most five batches of a partition in flight.
 const FOLLOWING_BATCHES: u8 = 4;
-/// Partitions that a connection remembers.
-const PARTITIONS_MAX: usize = 10_000;
 const GAP: KafkaError = KafkaError::OutOfOrderSequenceNumber;
-const EARLIER_FAILURE: &str = "an earlier append to the partition has failed";
 
 /// For each partition with a recent failure, by a hash of it: the error, and how many more batches may have been sent before
 /// the client learned of it.
@@ -67,67 +58,6 @@ impl FailedAppends {
             }
         }
     }
-}
-
-/// The last failed batch of each partition. Later ones must wait for a retry where any sequence number is accepted: by the
-/// source of a mirror, and in a topic that was created again.
-///
-/// Only a retry ends the wait, because it is the oldest batch that the producer still has. After any number of refusals, the
-/// next batch may be in flight behind a refused one, and librdkafka would take its success for that of both.
-#[derive(Debug, Default)]
-pub(crate) struct FailedBatches(Mutex<BTreeMap<u64, BatchStamp>>);
-
-impl FailedBatches {
-    pub(crate) fn note(&self, topic: &str, partition: PartitionIndex, stamp: BatchStamp) {
-        let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = hash_of((topic, partition.0));
-        if failed.len() < PARTITIONS_MAX || failed.contains_key(&key) {
-            failed.insert(key, stamp);
-        }
-    }
-
-    pub(crate) fn note_append(&self, append: &PartitionAppend) {
-        if let Some(stamp) = stamp_of(&append.records) {
-            self.note(append.topic.name.as_str(), append.partition, stamp);
-        }
-    }
-
-    /// Refuses a batch that would overtake a failed one. Must be called for the batches of a connection in their order.
-    pub(crate) fn check_order(&self, append: &PartitionAppend) -> Result<(), Problem> {
-        let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if failed.is_empty() {
-            return Ok(());
-        }
-        let key = hash_of((append.topic.name.as_str(), append.partition.0));
-        match (failed.remove(&key), stamp_of(&append.records)) {
-            (Some(last), Some(next)) if follows(&next, &last) => {
-                failed.insert(key, next);
-                Err(Problem::new(ErrorCode::Unavailable, EARLIER_FAILURE))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-/// The position of a batch in the sequence of its producer, if that is idempotent.
-pub(crate) fn stamp_of(records: &[u8]) -> Option<BatchStamp> {
-    let (header, _) = BatchHeader::peek(records).ok()?;
-    (header.producer_id >= 0).then_some(BatchStamp {
-        producer: KafkaProducerId(header.producer_id),
-        epoch: header.producer_epoch,
-        sequence: header.base_sequence,
-    })
-}
-
-fn follows(next: &BatchStamp, last: &BatchStamp) -> bool {
-    (next.producer, next.epoch) == (last.producer, last.epoch) && next.sequence > last.sequence
-}
-
-/// A key of fixed size for a name that a client has chosen.
-pub(crate) fn hash_of(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// Whether later batches must wait for the retry of one with this error. `NOT_LEADER_OR_FOLLOWER` leads the retry to another

@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use carnax_core::id::TopicId;
+use carnax_frontend_log::append::failed_batches::{FailedBatches, hash_of};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
-
-use crate::failed_appends::{FailedBatches, hash_of};
 
 /// Topics that a connection remembers.
 const TOPICS_MAX: usize = 10_000;

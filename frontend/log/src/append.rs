@@ -27,6 +27,7 @@ mod allowance;
 mod commit;
 mod context;
 mod counts;
+pub mod failed_batches;
 mod in_flight;
 pub mod json_body;
 mod log_clock;

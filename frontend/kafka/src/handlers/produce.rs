@@ -18,6 +18,7 @@ use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_log::append::accept::partitions::{
     AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend,
 };
+use carnax_frontend_log::append::failed_batches::{FailedBatches, stamp_of};
 use carnax_frontend_log::append::{Batching, BudgetWait, draining};
 use carnax_kafka::message::produce::{
     ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition, ProducedTopic,
@@ -33,7 +34,7 @@ use super::topic_lookup::TopicKey;
 use crate::connection_state::ConnectionState;
 use crate::engines::Answer;
 use crate::error;
-use crate::failed_appends::{FailedBatches, awaits_retry, stamp_of};
+use crate::failed_appends::awaits_retry;
 use crate::frame_reader::PRODUCE_OVERHEAD_BYTES;
 use crate::server::{KafkaServer, report};
 use rules::Rules;
@@ -148,7 +149,8 @@ pub(crate) async fn submit(
                 forwarded = Box::pin(forward::divert(server, failed, &mut appends)).await;
             }
             let producers = server.cluster().await.check_producers();
-            accept.submit_partitions(appends, &producers, memory, caller.account()).await
+            let failed = &sender.connection.failed_submissions;
+            accept.submit_partitions(appends, &producers, failed, memory, caller.account()).await
         }
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };

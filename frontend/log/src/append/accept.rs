@@ -266,6 +266,7 @@ impl AppendRequest {
             memory: Arc::clone(&self.memory),
             token: self.token.clone(),
             cause: Cause::current(),
+            order: None,
         }
     }
 

@@ -166,7 +166,7 @@ impl OpenSegment {
 
     /// Adds a submission as a separate unit or to a shared one.
     pub(crate) fn push(&mut self, submission: Submission, now: Duration) {
-        let Submission { content, reply, memory, token, cause } = submission;
+        let Submission { content, reply, memory, token, cause, order } = submission;
         self.has_quorum &= content.has_quorum();
         self.subjects.add(&content);
         let (position, ranges) = match content {
@@ -176,8 +176,16 @@ impl OpenSegment {
             }
             Content::Shared(records) => self.push_shared(records),
         };
-        let request =
-            WaitingRequest { reply, ranges, memory, token, cause, joined: now, budget_wait: Duration::ZERO };
+        let request = WaitingRequest {
+            reply,
+            ranges,
+            memory,
+            token,
+            cause,
+            order,
+            joined: now,
+            budget_wait: Duration::ZERO,
+        };
         self.units[position].ack.requests.push(request);
     }
 

@@ -147,17 +147,49 @@ async fn a_producer_is_not_told_of_a_gap_behind_batches_that_may_be_stored() {
     frontend.create_topic("t", 1).await;
     let mut kafka = KafkaClient::connect(&frontend).await;
     for (sequence, fault) in [(0, CommitFault::LoseReply), (1, CommitFault::LoseRequest)] {
+        if sequence > 0 {
+            assert_eq!(
+                append(&mut kafka, sequence).await,
+                NOT_ENOUGH_REPLICAS,
+                "only its retry is committed"
+            );
+        }
         frontend.metadata.script([fault]);
         frontend.metadata.script([ErrorCode::NoQuorum; 40].map(CommitFault::Reject));
         assert_eq!(append(&mut kafka, sequence).await, TIMED_OUT);
         frontend.metadata.replace_script([]);
     }
-    assert_eq!(append(&mut kafka, 2).await, NOT_ENOUGH_REPLICAS);
+    for refused_by in ["the pipeline", "the state machine"] {
+        assert_eq!(append(&mut kafka, 2).await, NOT_ENOUGH_REPLICAS, "{refused_by}");
+    }
     assert_eq!(append(&mut KafkaClient::connect(&frontend).await, 2).await, OUT_OF_ORDER, "the gap exists");
     for sequence in 0..3 {
         assert_eq!(append(&mut kafka, sequence).await, 0);
     }
     assert_eq!(frontend.values("t").await, ["0", "1", "2"]);
+}
+
+/// The state machine does not know the producer, as after its expiry, so it would accept any sequence.
+#[tokio::test]
+async fn no_batch_overtakes_one_whose_commit_has_failed() {
+    let frontend = start_with(|settings| {
+        on_any_port(settings);
+        settings.append.commit_deadline = Duration::from_millis(700);
+    })
+    .await;
+    frontend.create_topic("t", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    frontend.metadata.script([ErrorCode::NoQuorum; 1_000].map(CommitFault::Reject));
+    assert!([NOT_ENOUGH_REPLICAS, TIMED_OUT].contains(&append(&mut kafka, 5).await));
+    frontend.metadata.replace_script([]);
+
+    for sequence in 6..8 {
+        assert_eq!(append(&mut kafka, sequence).await, NOT_ENOUGH_REPLICAS);
+    }
+    for sequence in 5..8 {
+        assert_eq!(append(&mut kafka, sequence).await, 0);
+    }
+    assert_eq!(frontend.values("t").await, ["5", "6", "7"]);
 }
 
 #[tokio::test]

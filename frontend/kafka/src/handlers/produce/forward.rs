@@ -15,10 +15,10 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
+use carnax_frontend_log::append::failed_batches::FailedBatches;
 use carnax_frontend_services::Services;
 
 use crate::engines::Answer;
-use crate::failed_appends::FailedBatches;
 use crate::server::KafkaServer;
 
 /// Topics that were queried after some moment.

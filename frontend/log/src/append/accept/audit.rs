@@ -48,8 +48,14 @@ impl Accept {
                 has_delivery_times: false,
             }));
             let (reply, result) = oneshot::channel();
-            let submission =
-                Submission { content, reply, memory: Arc::new(memory), token: None, cause: Cause::current() };
+            let submission = Submission {
+                content,
+                reply,
+                memory: Arc::new(memory),
+                token: None,
+                cause: Cause::current(),
+                order: None,
+            };
             self.submissions.send(vec![submission]).await.map_err(|_| draining())?;
             result.await.unwrap_or_else(|_| Err(no_result())).map(drop)
         })

@@ -50,6 +50,7 @@ impl Accept {
                         memory,
                         token: None,
                         cause: Cause::current(),
+                        order: None,
                     });
                 }
                 results.push(async move {

@@ -34,6 +34,7 @@ use super::values::{InvalidRecord, check_batches};
 use super::{Accept, no_result};
 use crate::append::acknowledge::Appended;
 use crate::append::context::draining;
+use crate::append::failed_batches::{BatchOrder, FailedBatches};
 use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
 
@@ -132,10 +133,12 @@ impl Accept {
 
     /// Validates and submits appends in order. Waits while the queue of the pipeline is full. Returns one result for each
     /// append. `producers` is the error for batches of idempotent producers, if the cluster does not support them.
+    /// `failed` belongs to the connection, and only the pipeline may use it.
     pub fn submit_partitions<'a>(
         &'a self,
         appends: Vec<PartitionAppend>,
         producers: &'a Result<(), Problem>,
+        failed: &'a Arc<FailedBatches>,
         mut memory: OwnedSemaphorePermit,
         token: Option<&'a TokenId>,
     ) -> BoxFuture<'a, Vec<Result<SubmittedAppend, RefusedAppend>>> {
@@ -164,6 +167,12 @@ impl Accept {
                         Accepted::Empty => None,
                         Accepted::Stored(appended) => reply.send(Ok(appended)).ok().map(|()| result),
                         Accepted::Submit(unit) => {
+                            let order = unit.commit.batch.map(|stamp| BatchOrder {
+                                failed: Arc::clone(failed),
+                                topic: Arc::clone(&topic),
+                                partition: unit.parts[0].on.partition,
+                                stamp,
+                            });
                             let (content, memory, token) =
                                 (Content::Unit(unit), Arc::clone(&memory), token.cloned());
                             self.split_keys.observe(&self.context, &topic, &content);
@@ -173,6 +182,7 @@ impl Accept {
                                 memory,
                                 token,
                                 cause: Cause::current(),
+                                order,
                             });
                             Some(result)
                         }

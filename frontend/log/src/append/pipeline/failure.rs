@@ -5,8 +5,10 @@ use carnax_core::problem::Problem;
 
 use super::AppendPipeline;
 use crate::append::acknowledge::UnitAck;
+use crate::append::failed_batches::BatchOrder;
 use crate::append::in_flight::{InFlightSegment, Stage};
 use crate::append::subjects::Subjects;
+use crate::append::submission::Submission;
 
 /// Decides which appends fail, in their order.
 enum Failed {
@@ -49,6 +51,7 @@ impl AppendPipeline {
             if let Some(stamp) = &ack.producer {
                 self.sequencer.failed(stamp, problem);
             }
+            ack.requests.iter().flat_map(|request| &request.order).for_each(BatchOrder::note_failure);
             ack.failed(problem);
         }
     }
@@ -80,8 +83,18 @@ impl AppendPipeline {
                 continue;
             }
             for submission in group {
+                submission.order.iter().for_each(BatchOrder::note_failure);
                 let _ = submission.reply.send(Err(problem.clone()));
             }
         }
     }
+}
+
+/// Fails a Kafka batch that was sent before its producer learned of a failure. Returns any other submission.
+pub(super) fn unless_overtaking(submission: Submission) -> Option<Submission> {
+    if let Some(Err(problem)) = submission.order.as_ref().map(BatchOrder::check) {
+        let _ = submission.reply.send(Err(problem));
+        return None;
+    }
+    Some(submission)
 }

@@ -17,6 +17,7 @@ use carnax_core::limits;
 use tokio::time::Instant;
 
 use super::AppendPipeline;
+use super::failure::unless_overtaking;
 use crate::append::accumulate::{CloseDecision, OpenSegment, when_to_close};
 use crate::append::in_flight::{InFlightSegment, Stage};
 use crate::append::schedule::close::EarlierSegments;
@@ -42,9 +43,12 @@ impl AppendPipeline {
     }
 
     pub(super) fn accept_group(&mut self, group: SubmissionGroup) {
+        let group: SubmissionGroup = group.into_iter().filter_map(unless_overtaking).collect();
+
         // Only HTTP requests can be held for a predecessor, and they come one at a time.
         match <[Submission; 1]>::try_from(group) {
             Ok([submission]) => self.accept(submission),
+            Err(group) if group.is_empty() => {}
             Err(group) => self.accumulate_together(group),
         }
     }
