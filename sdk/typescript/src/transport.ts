@@ -42,6 +42,8 @@ export interface ApiRequest {
   headers?: Readonly<Record<string, string>>;
   /** Returns further headers for each attempt. */
   attemptHeaders?: () => Record<string, string>;
+  /** Returns the body of each attempt after the first, if it differs. */
+  retryBody?: () => string;
   signal?: AbortSignal | undefined;
   /** How long the server may wait before it responds. */
   waitMs?: number;
@@ -124,7 +126,8 @@ export class Transport {
       let error: CarnaxError;
       try {
         const token = await this.#tokenForRequest(remaining, signal);
-        return (await this.#attempt(endpoints[endpoint] ?? '', request, token, timeoutMs)) as R;
+        const sent = attempt > 1 && request.retryBody ? { ...request, body: request.retryBody() } : request;
+        return (await this.#attempt(endpoints[endpoint] ?? '', sent, token, timeoutMs)) as R;
       } catch (reason) {
         signal?.throwIfAborted();
         if (!(reason instanceof CarnaxError)) throw reason;

@@ -141,17 +141,18 @@ class MemberRun<T> {
 
   async #sendCommit(offsets: OffsetCommit[]): Promise<void> {
     const { member, epoch } = this.session;
+    // A retry with the same number would be ignored, so a commit would need two responses in a row.
+    const nextBody = (): string => JSON.stringify({ member, epoch, number: ++this.#commitNumber, offsets });
     let isIgnored: boolean;
     do {
-      this.#commitNumber += 1;
-      const body = JSON.stringify({ member, epoch, number: this.#commitNumber, offsets });
       const response = await this.transport.send<{ ignored: boolean }>({
         method: 'POST',
         path: `${this.groupPath}/offsets`,
-        body,
+        body: nextBody(),
+        retryBody: nextBody,
         expectedField: 'ignored',
       });
-      // An earlier attempt has arrived, but its result is unknown, so the offsets are sent again.
+      // A proxy has repeated the request. The first result is unknown, so the offsets are sent again.
       isIgnored = response.ignored;
     } while (isIgnored);
   }
