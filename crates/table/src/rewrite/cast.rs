@@ -13,6 +13,8 @@ use crate::table::Table;
 pub struct Cast {
     /// The columns of the new files.
     pub columns: Columns,
+    /// The columns of the old files.
+    pub(super) stored: Columns,
     /// The primitive columns by their new ids.
     pub(super) leaves: BTreeMap<i32, CastLeaf>,
 }
@@ -37,7 +39,8 @@ impl Cast {
     pub fn new(table: &Table, rewrite: &Rewrite) -> Self {
         let (old, mut values) = (table.columns(), rewrite.wanted.values.clone());
         let history = History { last_id: old.last_id().max(rewrite.wanted.last_id()), ..old.history.clone() };
-        let mut cast = Self { columns: Columns { history, ..Columns::default() }, leaves: BTreeMap::new() };
+        let columns = Columns { history, ..Columns::default() };
+        let mut cast = Self { columns, stored: old.clone(), leaves: BTreeMap::new() };
         cast.add(&old.values, &mut values, "");
         for Path { column, fields, .. } in Path::all(&values) {
             cast.leaves.entry(column.id).and_modify(|leaf| leaf.paths = fields);
@@ -113,7 +116,8 @@ impl CastLeaf {
         self.converts() || self.column.notes.is_pinned
     }
 
-    /// The name of a value in `carnax.former`, with the position of a nested one in its row.
+    /// The name of a value in `carnax.former`, with the position of a nested one in its row. It ends with the name of
+    /// its field, but its parents have the names of their columns.
     pub(super) fn former_name(&self, item: usize) -> String {
         let field = self.column.field();
         if self.parents.is_empty() { field.to_owned() } else { format!("{}{field}[{item}]", self.parents) }

@@ -116,7 +116,7 @@ impl<'a> Source<'a> {
             }),
             Column::VALUE => self.file.cells(self.group, id, &mut |row, _, stored| {
                 let (earlier, members) = (bytes(stored.as_ref()), self.former_values.get(&row));
-                let filled = earlier.and_then(|earlier| after_fills(earlier, &self.fills(row)));
+                let filled = earlier.and_then(|earlier| after_fills(earlier, &self.fills(row), self.cast?));
                 let earlier = filled.as_deref().map(str::as_bytes).or(earlier);
                 let value = members.and_then(|members| with_former_values(earlier, members)).or(filled);
                 emit(visit, row, top, value.as_deref().map(text).or(stored));

@@ -113,16 +113,19 @@ pub(super) fn with_former_values(stored: Option<&[u8]>, members: &[[String; 2]])
 }
 
 /// `_value` of a row that gets confirmed values; `None` if it stays. A former value follows a rename, and goes with a replaced one.
-pub(super) fn after_fills(stored: &[u8], fills: &[&Fill]) -> Option<String> {
+pub(super) fn after_fills(stored: &[u8], fills: &[&Fill], cast: &Cast) -> Option<String> {
     if fills.is_empty() {
         return None;
     }
     let mut members = Vec::new();
     for (name, value) in json::fields(former_values(stored)?).ok()? {
         let name = json::string(name)?;
-        let (field, item) = name.split_at(name.rfind(".element[").unwrap_or(name.len()));
+        // The item of a list is named after the column, and a top-level value after the field.
+        let (outer, item) = name.split_at(name.rfind(".element[").unwrap_or(name.len()));
+        let field = if item.is_empty() { outer } else { cast.stored.field_of(outer) };
         for fill in fills.iter().filter(|fill| fill.origin() == Some(field)) {
-            members.push([Value::String(format!("{}{item}", fill.field)).to_json(), value.to_owned()]);
+            let new = if item.is_empty() { fill.field.as_str() } else { cast.columns.name_of(&fill.field) };
+            members.push([Value::String(format!("{new}{item}")).to_json(), value.to_owned()]);
         }
         if fills.iter().flat_map(|fill| fill.outdated_fields()).all(|own| own != field) {
             members.push([Value::String(name.into_owned()).to_json(), value.to_owned()]);
