@@ -9,6 +9,7 @@ import pathlib
 import time
 
 import changes
+import comparing
 import contents
 import deployment
 import erased_keys
@@ -22,8 +23,8 @@ from deployment import SAMPLE
 
 SHORT = [contents.flights, contents.names, contents.schemas, contents.signing, guarantees.current, guarantees.deletes, guarantees.erasure]
 SHORT += [rewrites.partitions, erased_keys.spellings, snapshots.history, snapshots.lookups]
-# Spark and Trino also read the tables of all earlier parts.
-JAVA = [changes.debezium, spark.spark, trino_server.trino]
+# Spark and Trino also read the tables of all earlier parts. The comparisons need PostgreSQL, which is installed with them.
+JAVA = [comparing.comparisons, changes.debezium, spark.spark, trino_server.trino]
 LONG = [guarantees.faults, guarantees.files, rewrites.rewrites, measurements.latency, measurements.memory]
 
 
@@ -33,7 +34,7 @@ def main() -> None:
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     parser.add_argument("--parts", nargs="+", choices=parts, help="default: all, or with --short those up to spark")
     parser.add_argument("--short", action="store_true", help="few rounds, without Polars, ClickHouse and Trino")
-    parser.add_argument("--without-java", action="store_true", help="leave out Debezium, Spark and Trino")
+    parser.add_argument("--without-java", action="store_true", help="leave out PostgreSQL, Debezium, Spark and Trino")
     parser.add_argument("--flights", type=pathlib.Path, default=SAMPLE, help="NDJSON of nycflights13, also with gzip (default: 2,000 flights)")
     arguments = parser.parse_args()
     # Spark returns times in the local zone.
