@@ -1,4 +1,7 @@
-CREATE OR REPLACE TEMP MACRO compare_read(statement) AS TABLE FROM postgres_query('source', statement);
+-- The settings of a database or a role could round floats, and respell the dates in ranges. PostgreSQL evaluates this
+-- condition before the first row, and its settings end with the transaction.
+CREATE OR REPLACE TEMP MACRO compare_read(statement) AS TABLE FROM postgres_query('source', 'SELECT * FROM (' || statement || $$) AS result
+  WHERE (SELECT set_config('extra_float_digits', '3', true) || set_config('DateStyle', 'ISO', true)) IS NOT NULL$$);
 
 -- The columns of all tables in the source. A domain or an array has the `base` type of its values.
 CREATE TEMP TABLE compare_catalog AS

@@ -20,7 +20,8 @@ WITH own AS (
     regexp_replace(column_type, '\[\]$', '') AS item_type, row_number() OVER () AS own_position
   FROM (DESCRIBE compare_table)
   QUALIFY own_position > 7),  -- the first columns describe the record
-newest AS (FROM own QUALIFY own_position = max(own_position) OVER (PARTITION BY field)),
+-- If a field has a second column for another type, queries miss the values in it.
+queried AS (FROM own QUALIFY own_position = min(own_position) OVER (PARTITION BY field)),
 theirs AS (
   SELECT field, min(position) AS position, bool_or(is_key) AS is_key, bool_or(is_generated) AS is_generated,
     min_by(source_type, name) AS source_type, min_by(kind, name) AS source_kind, min_by(is_array, name) AS is_array
@@ -37,7 +38,7 @@ paired AS (
       WHEN source_kind IN ('number', 'bits') AND item_type = 'BOOLEAN' THEN 'flag'
       WHEN source_kind IN ('number', 'unscaled') THEN if(item_type IN ('FLOAT', 'DOUBLE'), 'double', 'number')
       ELSE source_kind END AS kind
-  FROM theirs LEFT JOIN newest USING (field))
+  FROM theirs LEFT JOIN queried USING (field))
 SELECT *, if(kind IS NULL, NULL, count(kind) OVER (ORDER BY position, field)) AS number FROM paired
 UNION ALL BY NAME
 SELECT column_name, table_type FROM own ANTI JOIN paired USING (column_name)
