@@ -131,7 +131,7 @@ def run(programs: pathlib.Path, _source: clusters.Source, _short: bool) -> None:
         fill(old)
         new.carnax("mirror", "create", "old", "--topics", "d-*", "--groups", "d-*", "--acls")
         wait_for("copy", lambda: len(topics(new, "old")) == len(TOPICS) and findings(new, "verify", "old")[0] == 0)
-        assert f"{10 * len(TOPICS)} records are equal" in new.carnax("mirror", "verify", "old")
+        assert f"{10 * len(TOPICS)} records equal in both clusters" in new.carnax("mirror", "verify", "old")
 
         new.carnax("mirror", "pause", "old")
         stop_worker(new)
