@@ -51,6 +51,7 @@ use crate::local::queue_quota::QueueQuota;
 use crate::local::queue_workers::QueueWorkers;
 use crate::local::read_activity::ReadActivity;
 use crate::local::shared_quotas::SharedQuotas;
+use crate::local::table_claims::TableClaims;
 use crate::local::usage::StoreUsage;
 use crate::metrics::Metrics;
 use crate::stamper::Stamper;
@@ -89,6 +90,7 @@ struct Inner {
     queue_quota: QueueQuota,
     queue_workers: QueueWorkers,
     shared_quotas: SharedQuotas,
+    table_claims: TableClaims,
     findings: Mutex<Findings>,
     /// The topics in the objects that erasures have waited for.
     inspected_objects: Mutex<Arc<ObjectTopics>>,
@@ -148,6 +150,7 @@ impl Handle {
             queue_quota: QueueQuota::default(),
             queue_workers: QueueWorkers::default(),
             shared_quotas: SharedQuotas::default(),
+            table_claims: TableClaims::default(),
             findings: Mutex::default(),
             inspected_objects: Mutex::default(),
             old_frontends: Mutex::default(),

@@ -1,6 +1,7 @@
 """Current reads, exactly one row for each record, merges, and erasure."""
 
 import contextlib
+import functools
 import http.client
 import json
 import random
@@ -99,6 +100,25 @@ def kill_exporting_worker(deployment: Deployment) -> None:
     worker.kill()
     worker.start()
     worker.wait_until_ready()
+
+
+def upkeep(deployment: Deployment) -> str:
+    """The worker commits although both frontends export without a pause."""
+    deployment.create("upkeep")
+    writer = Writer(deployment, "upkeep", "only", batch=1)
+
+    def is_merged() -> bool:
+        table = deployment.describe("upkeep")
+        return bool(table["files"] + 20 < (table["version"] or 0))
+
+    with contextlib.ExitStack() as clients:
+        clients.enter_context(repeating(writer.append))
+        for reader in range(4):
+            clients.enter_context(repeating(functools.partial(deployment.load, "upkeep", reader)))
+        wait_for("merges", is_merged)
+    assert "table upkeep changed during each attempt" not in deployment.worker.log.read_text()
+    deployment.expect("upkeep", writer.rows())
+    return "files were merged under four constant readers"
 
 
 def files(deployment: Deployment) -> str:

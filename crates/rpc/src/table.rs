@@ -14,6 +14,9 @@ use crate::{TableChanged, TablePartition, TableSchedule, TableVersion, TopicDesc
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanTable {
     pub topic: TopicRef,
+    /// Asks exports to wait for the caller's commit. Nodes up to version 0.5 ignore it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub claims: bool,
 }
 
 /// The reply to [`PlanTable`].
@@ -41,6 +44,9 @@ pub struct TablePlan {
     /// Rows that expire after this time stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletions_paused_at: Option<Timestamp>,
+    /// Whether exports should wait for a commit that has [claimed](PlanTable::claims) the table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_claimed: bool,
 }
 
 /// A table and its backlog.

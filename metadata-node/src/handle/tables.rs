@@ -18,7 +18,11 @@ impl Handle {
         self.counted(self.check_leadership())?;
         let now = self.log_time();
         let view = self.linearizable_at_leader().await?;
-        self.counted(answer::plan_table(&view.state, &request, now))
+        let plan = self.counted(answer::plan_table(&view.state, &request, now))?;
+        if request.claims {
+            self.0.table_claims.claim(&plan);
+        }
+        Ok(TablePlan { is_claimed: self.0.table_claims.is_claimed(&plan), ..plan })
     }
 
     pub(crate) async fn list_tables(&self, request: ListTables) -> Result<TablePage, Problem> {

@@ -93,7 +93,7 @@ async fn a_due_table_is_announced_and_its_lease_outlasts_the_leader() {
     let job = cluster.call(take_table("a")).await.unwrap().job.unwrap();
 
     cluster.kill_node(cluster.leader().await);
-    let plan = cluster.call(PlanTable { topic: job.export.clone().unwrap() }).await.unwrap();
+    let plan = cluster.call(PlanTable { topic: job.export.clone().unwrap(), claims: false }).await.unwrap();
     assert_eq!((plan.table.id, plan.partitions.len()), (job.table, 2));
     assert_eq!(cluster.call(take_table("b")).await.unwrap().job, None);
     assert_eq!(cluster.call(take_table("a")).await.unwrap().job, Some(job));

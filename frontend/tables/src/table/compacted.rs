@@ -116,7 +116,13 @@ impl Tables {
         }
         let change =
             Change::Replace { columns: table.columns().clone(), removed, runs, reason: Reason::Erasure };
-        let outcome = self.commit(plan, &table, &change, Progress::unchanged(plan), &mut upload).await?;
+        let outcome = if plan.is_paused() {
+            self.commit(plan, &table, &change, Progress::unchanged(plan), &mut upload).await?
+        } else {
+            // Readers still export the partitions without damage. The version's time says which tombstones it reflects.
+            upload.latest = plan.log_time;
+            self.commit_on_newest(plan, &change, upload).await?
+        };
         if outcome == Outcome::Committed { Ok(()) } else { Err(contended(plan)) }
     }
 

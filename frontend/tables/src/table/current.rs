@@ -24,6 +24,8 @@ use super::read::Damage;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// An export takes records for this fraction of the remaining time, and needs the rest to write them.
 const SURVEY_TIME_DIVISOR: u32 = 5;
+/// How often a request asks whether the commit that has claimed its table is done.
+const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 impl Tables {
     /// Returns the version for a reader.
@@ -85,9 +87,9 @@ impl Tables {
     ) -> BoxFuture<'a, Result<Plan, Problem>> {
         Box::pin(async move {
             let first = self.plan(topic).await?;
-            for _ in 0..COMMIT_ATTEMPTS {
+            for attempt in 0..COMMIT_ATTEMPTS {
                 // It takes no turn, because a worker can keep one for longer than a client waits.
-                let plan = self.plan_again(&first).await?;
+                let plan = self.plan_attempt(&first, attempt).await?;
                 check_running(&plan)?;
                 if Box::pin(self.restart(&plan)).await? == Outcome::Committed {
                     tracing::info!(topic = %topic.name, "rebuilding table on request");
@@ -179,15 +181,22 @@ impl Tables {
     async fn export_until(&self, target: &Plan, deadline: Instant) -> Result<Plan, Problem> {
         let mut turn = self.turns.take(target.table.id).await;
         let shares_any = turn.has_waited && self.bugs.makes(DeliberateBug::ShareOlderExport);
-        let mut permit = None;
+        let (mut permit, mut is_reserved) = (None, false);
         loop {
             let plan = self.plan_again(target).await?;
             if plan.covers(target) || plan.is_paused() || shares_any {
                 return Ok(plan);
             }
+            if plan.is_claimed {
+                permit = None;
+                sleep(CLAIM_POLL_INTERVAL).await;
+                continue;
+            }
             if permit.is_none() {
                 // Planned again after the wait, the export also serves the requests that have arrived meanwhile.
-                sleep(turn.reserve_export()).await;
+                if !std::mem::replace(&mut is_reserved, true) {
+                    sleep(turn.reserve_export()).await;
+                }
                 permit =
                     Some(self.turns.request_exports.acquire().await.expect("the semaphore is never closed"));
                 continue;

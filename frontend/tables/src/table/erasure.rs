@@ -17,7 +17,7 @@ use carnax_table::{Change, Reason, Run, StoredRow, Table, Writer};
 use futures::future::BoxFuture;
 
 pub use self::search::{KeySearch, StoredKey, Verdict};
-use super::commit::{Outcome, Progress};
+use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress};
 use super::copy::RowReader;
 use super::plan::Plan;
 use super::upload::{DataFiles, Upload, internal};
@@ -204,7 +204,7 @@ impl Tables {
         Ok(searched)
     }
 
-    /// Returns false if another version came first.
+    /// Returns false if another version came first in each attempt.
     async fn drop_empty_columns(
         &self,
         plan: &Plan,
@@ -217,18 +217,23 @@ impl Tables {
         }
         // Exports may have added files meanwhile. Those are checked during the turn, so that they cannot always come first.
         let _turn = self.turns.take(plan.table.id).await;
-        let newest = self.plan_again(plan).await?;
-        let table = self.metadata(&newest, newest.table.version).await?;
         let checked: BTreeSet<_> = stored.iter().map(Run::path).collect();
-        let mut added = self.files.runs(newest.table.id, &table.manifests()).await?;
-        added.retain(|run| !checked.contains(run.path()));
-        let empty =
-            self.empty_columns(&newest, &empty & &table.erasable_columns(&mut |_| true), &added).await?;
-        let table = table.without_columns(&empty);
-        let (columns, reason) = (table.columns().clone(), Reason::DroppedColumns);
-        let change = Change::Replace { columns, removed: Vec::new(), runs: Vec::new(), reason };
-        Ok(self.commit(&newest, &table, &change, Progress::unchanged(&newest), upload).await?
-            == Outcome::Committed)
+        for attempt in 0..COMMIT_ATTEMPTS {
+            let newest = self.plan_attempt(plan, attempt).await?;
+            let table = self.metadata(&newest, newest.table.version).await?;
+            let mut added = self.files.runs(newest.table.id, &table.manifests()).await?;
+            added.retain(|run| !checked.contains(run.path()));
+            let empty =
+                self.empty_columns(&newest, &empty & &table.erasable_columns(&mut |_| true), &added).await?;
+            let table = table.without_columns(&empty);
+            let (columns, reason) = (table.columns().clone(), Reason::DroppedColumns);
+            let change = Change::Replace { columns, removed: Vec::new(), runs: Vec::new(), reason };
+            let outcome = self.commit(&newest, &table, &change, Progress::unchanged(&newest), upload).await?;
+            if outcome != Outcome::Conflict {
+                return Ok(outcome == Outcome::Committed);
+            }
+        }
+        Ok(false)
     }
 
     fn erasable(&self, erasure: RowErasure<'_>, table: &Table) -> BTreeSet<i32> {

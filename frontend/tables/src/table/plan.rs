@@ -42,13 +42,18 @@ impl Tables {
     /// # Errors
     /// `topic_not_found`, `table_not_found`, `no_quorum`.
     pub fn plan<'a>(&'a self, topic: &'a TopicRef) -> BoxFuture<'a, Result<Plan, Problem>> {
+        self.request_plan(PlanTable { topic: topic.clone(), claims: false })
+    }
+
+    fn request_plan(&self, request: PlanTable) -> BoxFuture<'_, Result<Plan, Problem>> {
         Box::pin(async move {
+            let name = request.topic.name.clone();
             // Sent like a command, because only the leader answers.
-            let answer = match self.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
+            let answer = match self.client.idempotent_command(request).await {
                 Err(CommandError::Unknown(problem)) => {
                     return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
                 }
-                answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
+                answer => answer.map_err(|error| explain(error.into_problem(), &name))?,
             };
             let config = TopicConfig::from_known_entries(&answer.topic.config);
             let compacted = config.cleanup_compact || answer.table.is_cdc;
@@ -74,7 +79,13 @@ impl Tables {
 
     /// Plans the same topic again, never a new one with its name.
     pub(super) async fn plan_again(&self, plan: &Plan) -> Result<Plan, Problem> {
-        self.plan(&TopicRef { name: plan.topic.name.clone(), id: Some(plan.topic.topic_id) }).await
+        self.plan_attempt(plan, 0).await
+    }
+
+    /// Plans an attempt to commit, counted from 0. After a lost one, the exports for readers wait for the commit.
+    pub(super) async fn plan_attempt(&self, plan: &Plan, attempt: u32) -> Result<Plan, Problem> {
+        let topic = TopicRef { name: plan.topic.name.clone(), id: Some(plan.topic.topic_id) };
+        self.request_plan(PlanTable { topic, claims: attempt > 0 }).await
     }
 
     /// The metadata of a version; that of an empty table before the first one.

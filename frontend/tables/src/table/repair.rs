@@ -177,8 +177,8 @@ impl Tables {
             |new: &Doubt| known.iter().any(|old| (old.kind, &old.column) == (new.kind, &new.column));
         let (mut checked, mut removes_rows) = (None, false);
         // It takes no turn, because a worker can keep one for longer than a client waits.
-        for _ in 0..COMMIT_ATTEMPTS {
-            let plan = self.plan_again(first).await?;
+        for attempt in 0..COMMIT_ATTEMPTS {
+            let plan = self.plan_attempt(first, attempt).await?;
             check_running(&plan)?;
             let stored = self.metadata(&plan, plan.table.version).await?;
             let (table, progress) = match *step {

@@ -173,8 +173,8 @@ impl Tables {
     }
 
     async fn start_requested(&self, first: &Plan) -> Result<(), Problem> {
-        for _ in 0..COMMIT_ATTEMPTS {
-            let plan = self.plan_again(first).await?;
+        for attempt in 0..COMMIT_ATTEMPTS {
+            let plan = self.plan_attempt(first, attempt).await?;
             let table = self.metadata(&plan, plan.table.version).await?;
             if plan.table.version.is_none() || table.rewrite().is_some_and(|running| running.is_requested) {
                 return Ok(());
@@ -198,6 +198,13 @@ impl Tables {
         let table = if rewrite.is_requested { self.requested(plan, &table).await? } else { table };
         if self.commit_progress(plan, &table).await? == Outcome::Committed {
             tracing::warn!(topic = %plan.topic.name, "kept the type of a column, because widening it would round stored values");
+        } else if !rewrite.holds_exports {
+            // Constant exports would come first every time, so they wait for the next attempt.
+            let mut from = rewrite.clone();
+            from.holds_exports = true;
+            let change = Change::Stage { from, files: 0, runs: Vec::new() };
+            let _lost_or_committed =
+                Box::pin(self.commit_on_newest(plan, &change, Upload::new(self))).await?;
         }
         Ok(())
     }

@@ -134,8 +134,8 @@ impl Tables {
         if first.is_cdc {
             undone_repairs = Some(self.metadata(first, first.table.version).await?.undone_repairs());
         }
-        for _ in 0..COMMIT_ATTEMPTS {
-            let plan = self.plan_again(first).await?;
+        for attempt in 0..COMMIT_ATTEMPTS {
+            let plan = self.plan_attempt(first, attempt).await?;
             if (plan.table.id, plan.incarnation) != (first.table.id, first.incarnation) {
                 return Ok(Outcome::Obsolete);
             }

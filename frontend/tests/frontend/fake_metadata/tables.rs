@@ -19,7 +19,7 @@ use super::{FakeMetadata, Inner, Log, command, handler, timed_query};
 impl FakeMetadata {
     /// Commits a version with unchanged offsets. Returns the keys of the former and the new metadata file.
     pub fn repeat_table_version(&self, topic: &str) -> [String; 2] {
-        let request = PlanTable { topic: TopicRef { name: topic.parse().unwrap(), id: None } };
+        let request = PlanTable { topic: TopicRef { name: topic.parse().unwrap(), id: None }, claims: false };
         let plan = {
             let Log { state, time, .. } = &*self.inner.log();
             answer::plan_table(state, &request, *time).unwrap()

@@ -69,6 +69,7 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         level: state.cluster()?.level.0,
         backlog_until: backlog_until(state, table, topic, now),
         deletions_paused_at: state.deletions_paused_at(),
+        is_claimed: false,
     })
 }
 

@@ -153,8 +153,8 @@ impl Tables {
     /// Commits on the newest version, since exports only add rows that are beyond the marks.
     async fn commit_review(&self, first: &Plan, mut step: Step<'_>) -> Result<(), Problem> {
         let (id, _turn) = (first.table.id, self.turns.take(first.table.id).await);
-        for _ in 0..COMMIT_ATTEMPTS {
-            let plan = self.plan_again(first).await?;
+        for attempt in 0..COMMIT_ATTEMPTS {
+            let plan = self.plan_attempt(first, attempt).await?;
             let table = self.metadata(&plan, plan.table.version).await?;
             if (plan.table.id, plan.incarnation) != (id, first.incarnation)
                 || table.review() != Some(step.before)

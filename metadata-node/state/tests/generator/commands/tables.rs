@@ -16,7 +16,7 @@ use carnax_rpc::{
 use crate::draw::Draw;
 
 fn plan(draw: &Draw) -> Option<TablePlan> {
-    answer::plan_table(draw.state, &PlanTable { topic: draw.topic()? }, draw.now).ok()
+    answer::plan_table(draw.state, &PlanTable { topic: draw.topic()?, claims: false }, draw.now).ok()
 }
 
 fn job(draw: &Draw, worker: &str) -> Option<TableJob> {

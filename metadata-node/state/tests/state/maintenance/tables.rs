@@ -78,7 +78,11 @@ impl Fixture {
     }
 
     fn try_plan(&self) -> Result<TablePlan, Problem> {
-        answer::plan_table(&self.cluster.state, &PlanTable { topic: topic_ref("t") }, self.now())
+        answer::plan_table(
+            &self.cluster.state,
+            &PlanTable { topic: topic_ref("t"), claims: false },
+            self.now(),
+        )
     }
 
     fn plan(&self) -> TablePlan {
