@@ -147,10 +147,11 @@ case ${COMPRESSION:-} in
   *) fail "invalid COMPRESSION: expected fast" ;;
 esac
 read_version
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-export SOURCE_DATE_EPOCH
 
 PROGRAMS=${PROGRAMS:-$("$PACKAGE_FILES/build.sh" "${ARCHITECTURE:-}")}
+# Set after the build: when it changes, Cargo compiles the C libraries and all programs again.
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export SOURCE_DATE_EPOCH
 architecture=$(infra/scripts/architecture.sh "$PROGRAMS/carnax")
 machine=${architecture/arm64/aarch64} debian_architecture=${architecture/x86_64/amd64}
 
