@@ -245,7 +245,8 @@ def stop_servers_under_load(cluster):
 
 def pause_frontend(machine):
     """The watchdog of systemd restarts it."""
-    machine.run("systemctl", "kill", "--signal=STOP", "carnax-frontend")
+    # The containers share their control groups, so that of the unit also has the other frontend, which cannot be signalled from here.
+    machine.run("systemctl", "kill", "--kill-whom=main", "--signal=STOP", "carnax-frontend")
     wait_for("restart of a paused frontend", lambda: machine.ask("systemctl", "show", "--value", "--property=NRestarts", "carnax-frontend") == "1")
 
 
