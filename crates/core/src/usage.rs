@@ -122,7 +122,7 @@ pub struct Prices {
 }
 
 impl Default for Prices {
-    /// List prices of S3 Standard in us-east-1; their date is in `docs/reference/benchmarks.md`.
+    /// List prices of S3 Standard in us-east-1; their date is in `docs/operate/cost.md`.
     fn default() -> Self {
         Self { put: 5_000, get: 400, head: 400, list: 5_000, delete: 0, gib_month: 23_000_000 }
     }
