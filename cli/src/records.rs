@@ -26,5 +26,5 @@ pub(crate) use format::{Encoding, LineFormat, LineRecord};
 pub(crate) use key_field::{existing_names, field_text};
 pub(crate) use lines::{Chunk, Input, InputOptions, ReadError, Splitting};
 pub(crate) use looks::other_format;
-pub(crate) use text::read_document;
+pub(crate) use text::{read_document, read_first_line};
 pub(crate) use time_field::{FieldTime, TimeOptions};

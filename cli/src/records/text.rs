@@ -162,6 +162,13 @@ pub(crate) fn read_document(input: impl Read, bytes_max: usize) -> io::Result<St
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
+/// Reads one line without waiting for the end of the input.
+pub(crate) fn read_first_line(input: impl Read, bytes_max: usize) -> io::Result<String> {
+    let line = read_line(&mut Text::decode(input, Source::Stream)?, bytes_max)?.unwrap_or_default();
+    let line = String::from_utf8(line).map_err(|_| refused("not UTF-8: save it as UTF-8"))?;
+    Ok(line.trim_end_matches('\r').to_owned())
+}
+
 /// Reads the next line without its line end; none at the end of the input.
 pub(super) fn read_line(text: &mut Text<'_>, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();

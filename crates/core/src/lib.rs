@@ -23,6 +23,8 @@ pub mod name;
 pub mod object_key;
 pub mod offset;
 pub mod partitioner;
+#[doc(hidden)]
+pub mod pem;
 pub mod problem;
 pub mod record;
 pub mod request_hash;

@@ -56,13 +56,12 @@ impl Tls {
 fn pem_roots(pem: &[u8]) -> Result<RootCertStore, BuildError> {
     let invalid = |reason: String| BuildError::Certificates { reason };
     let mut roots = RootCertStore::empty();
-    // The parser would skip a certificate that follows a byte order mark.
-    let text = String::from_utf8_lossy(pem).replace('\u{feff}', "");
+    let text = carnax_core::pem::normalize(pem);
     for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
         let certificate = certificate.map_err(|error| invalid(error.to_string()))?;
         roots.add(certificate).map_err(|error| invalid(error.to_string()))?;
     }
-    if roots.is_empty() { Err(invalid("no certificate found".to_owned())) } else { Ok(roots) }
+    if roots.is_empty() { Err(invalid("no certificate found, expected PEM".to_owned())) } else { Ok(roots) }
 }
 
 fn native_roots() -> Result<RootCertStore, BuildError> {

@@ -1,8 +1,8 @@
 //! `carnax user`: the principals that are not access tokens.
 
-use std::io::{self, BufRead, Read};
+use std::io;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use carnax::Quotas;
 use carnax_core::time::Utc;
 use carnax_rpc::acl::USER_PREFIX;
@@ -13,11 +13,12 @@ use super::{QuotaOptions, warn_about_dead_letters};
 use crate::exit::UsageError;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message};
+use crate::records::read_first_line;
 
 const HEADING: [&str; 8] =
     ["name", "password", "quotas", "last used", "bytes in", "bytes out", "groups", "disabled"];
 /// More than a frontend accepts.
-const LINE_BYTES_MAX: u64 = 4_096;
+const LINE_BYTES_MAX: usize = 4_096;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
@@ -60,8 +61,12 @@ impl User {
                     bail!(UsageError("no change given: see --help"));
                 }
                 if password_stdin {
-                    let line = io::stdin().lock().take(LINE_BYTES_MAX).lines().next().transpose()?;
-                    admin.set_user_password(&user, &line.unwrap_or_default()).await?;
+                    let password =
+                        read_first_line(io::stdin(), LINE_BYTES_MAX).context("cannot read the password")?;
+                    admin.set_user_password(&user, &password).await?;
+                    if password.trim() != password {
+                        message("warning: the password begins or ends with white space");
+                    }
                     if user.contains(':') {
                         message("warning: a name with a colon can log in with SASL, but not with HTTP Basic");
                     }

@@ -84,3 +84,13 @@ fn the_text_before_an_error_is_returned_first() {
     assert_eq!(read_line(&mut text, 4).unwrap().unwrap(), b"1234");
     assert!(read_line(&mut text, 4).unwrap_err().to_string().contains("limit 4 bytes"));
 }
+
+#[test]
+fn the_first_line_keeps_its_spaces_but_no_mark_or_line_end() {
+    for text in [" secret ", "\u{feff} secret \r\n", " secret \r", " secret \nnext\n"] {
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [text.as_bytes(), utf16.as_slice()] {
+            assert_eq!(read_first_line(saved, 100).unwrap(), " secret ");
+        }
+    }
+}

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use carnax_core::pem::normalize;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -28,17 +29,21 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 /// Parses a certificate chain: the certificate, followed by intermediate authorities.
 pub(super) fn chain(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let invalid = |reason: String| TlsError::Content { path: path.to_owned(), wanted: "certificate", reason };
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&without_marks(pem)).collect();
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(normalize(pem).as_bytes()).collect();
     let chain = chain.map_err(|error| invalid(error.to_string()))?;
-    if chain.is_empty() { Err(invalid("no certificate found".to_owned())) } else { Ok(chain) }
+    if chain.is_empty() { Err(invalid("no certificate found, expected PEM".to_owned())) } else { Ok(chain) }
 }
 
 /// Parses the first private key.
 pub(super) fn key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(&without_marks(pem)).map_err(|error| TlsError::Content {
-        path: path.to_owned(),
-        wanted: "private key",
-        reason: error.to_string(),
+    let text = normalize(pem);
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
+        let reason = if text.contains("ENCRYPTED") {
+            "the key is encrypted: decrypt it with `openssl pkey`".to_owned()
+        } else {
+            format!("{error}, expected PEM")
+        };
+        TlsError::Content { path: path.to_owned(), wanted: "private key", reason }
     })
 }
 
@@ -56,9 +61,4 @@ pub fn roots(path: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
         })?;
     }
     Ok(roots)
-}
-
-/// Removes byte order marks, also those of joined files. The parser would skip the section that follows one.
-fn without_marks(pem: &[u8]) -> Vec<u8> {
-    String::from_utf8_lossy(pem).replace('\u{feff}', "").into_bytes()
 }

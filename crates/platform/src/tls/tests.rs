@@ -311,3 +311,12 @@ fn byte_order_marks_hide_no_certificate_or_key() {
     assert_eq!(super::files::chain(path, joined.as_bytes()).unwrap().len(), 2);
     super::files::key(path, format!("\u{feff}{}", issued.key).as_bytes()).unwrap();
 }
+
+#[test]
+fn a_refused_key_has_its_cause() {
+    let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+    for (key, cause) in [(encrypted.as_bytes(), "is encrypted"), (&b"\x30\x81"[..], "expected PEM")] {
+        let error = super::files::key(std::path::Path::new("file"), key).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}

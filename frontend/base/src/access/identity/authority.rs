@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
+use carnax_core::pem::normalize;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::tls::not_after;
@@ -99,7 +100,7 @@ impl Authority {
         let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         if let Some(bytes) = revocations {
             ensure!(!bytes.is_empty(), "crl is empty");
-            let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(&bytes)
+            let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(normalize(&bytes).as_bytes())
                 .collect::<Result<_, _>>()
                 .context("invalid crl")?;
             builder = builder

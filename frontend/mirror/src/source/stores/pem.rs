@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use carnax_core::pem::normalize;
 
 use super::entries::{Key, Store, StoreError};
 
@@ -9,7 +10,7 @@ const BEGIN: &str = "-----BEGIN ";
 
 pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
     let mut store = Store::default();
-    for block in String::from_utf8_lossy(bytes).split(BEGIN).skip(1) {
+    for block in normalize(bytes).split(BEGIN).skip(1) {
         let (label, rest) = block.split_once("-----").ok_or(StoreError::Format)?;
         let (body, _) = rest.split_once("-----END ").ok_or(StoreError::Format)?;
         // Headers mark OpenSSL's encryption from before PKCS #8.
@@ -34,7 +35,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
 /// The key of one text with the certificates of another. Both may be the same file.
 pub(in crate::source) fn combine(key: &[u8], chain: &[u8]) -> Vec<u8> {
     let select = |bytes, is_certificate| {
-        let text = String::from_utf8_lossy(bytes);
+        let text = normalize(bytes);
         let blocks =
             text.split(BEGIN).skip(1).filter(|block| block.starts_with("CERTIFICATE") == is_certificate);
         String::from_iter(blocks.flat_map(|block| [BEGIN, block]))
