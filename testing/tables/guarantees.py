@@ -121,6 +121,29 @@ def upkeep(deployment: Deployment) -> str:
     return "files were merged under four constant readers"
 
 
+def busy_erasure(deployment: Deployment) -> str:
+    """An erasure removes a row and its column although both frontends export without a pause."""
+    deployment.create("busy")
+    deployment.append("busy", [{"key": "ada", "value": {"secret": 1}}])
+    deployment.expect("busy", [{"secret": 1}])
+    writer = Writer(deployment, "busy", "only", batch=1)
+
+    def is_unreadable() -> bool:
+        (started,) = deployment.frontends[0].call("GET", "/v1/topics/busy/erasures")["erasures"]
+        return bool(started["state"] == "copies")
+
+    with contextlib.ExitStack() as clients:
+        clients.enter_context(repeating(writer.append))
+        for reader in range(4):
+            clients.enter_context(repeating(functools.partial(deployment.load, "busy", reader)))
+        deployment.carnax("topic", "erase", "busy", "--key=ada", "--wait=started")
+        wait_for("erasure", is_unreadable)
+    assert "table busy changed during each attempt" not in deployment.worker.log.read_text()
+    assert "secret" not in [column["name"] for column in deployment.describe("busy")["columns"]]
+    deployment.expect("busy", writer.rows())
+    return "a row and its column were erased under four constant readers"
+
+
 def files(deployment: Deployment) -> str:
     exports = 1000
     deployment.create("files")

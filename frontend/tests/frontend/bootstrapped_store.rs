@@ -15,27 +15,51 @@ use carnax_object_store::{
 };
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use tokio::sync::{mpsc, oneshot};
+
+/// The key of a stored object. Its PUT returns when the sender is dropped.
+pub type HeldPut = (String, oneshot::Sender<()>);
 
 #[derive(Debug)]
-pub struct BootstrappedStore(Arc<FaultStore<MemoryStore>>, AtomicBool);
+pub struct BootstrappedStore {
+    inner: Arc<FaultStore<MemoryStore>>,
+    is_new: AtomicBool,
+    held_puts: Option<mpsc::UnboundedSender<HeldPut>>,
+}
 
 impl BootstrappedStore {
     pub fn new(store: Arc<FaultStore<MemoryStore>>) -> Self {
-        Self(store, AtomicBool::new(true))
+        Self { inner: store, is_new: AtomicBool::new(true), held_puts: None }
+    }
+
+    /// Lets a test act between an upload and its commit.
+    pub fn holding_puts(store: Arc<FaultStore<MemoryStore>>) -> (Self, mpsc::UnboundedReceiver<HeldPut>) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        (Self { held_puts: Some(sender), ..Self::new(store) }, receiver)
     }
 }
 
 impl ObjectStore for BootstrappedStore {
     fn get<'a>(&'a self, key: &'a str, range: GetRange) -> StoreFuture<'a, (Bytes, Version)> {
-        let is_first = key == INCARNATION && self.1.swap(false, Ordering::Relaxed);
+        let is_first = key == INCARNATION && self.is_new.swap(false, Ordering::Relaxed);
         if key != BOOTSTRAP && !is_first {
-            return self.0.get(key, range);
+            return self.inner.get(key, range);
         }
-        Box::pin(self.0.inner().get(key, range).or_else(move |_| self.0.inner().get(INCARNATION, range)))
+        Box::pin(
+            self.inner.inner().get(key, range).or_else(move |_| self.inner.inner().get(INCARNATION, range)),
+        )
     }
 
     fn put_if_absent<'a>(&'a self, key: &'a str, payload: Payload) -> StoreFuture<'a, ()> {
-        self.0.put_if_absent(key, payload)
+        let put = self.inner.put_if_absent(key, payload);
+        let Some(held_puts) = &self.held_puts else { return put };
+        Box::pin(async move {
+            put.await?;
+            let (hold, released) = oneshot::channel();
+            held_puts.send((key.to_owned(), hold)).unwrap();
+            released.await.unwrap_err();
+            Ok(())
+        })
     }
 
     fn compare_and_swap<'a>(
@@ -44,26 +68,26 @@ impl ObjectStore for BootstrappedStore {
         expected: Option<Version>,
         bytes: Bytes,
     ) -> StoreFuture<'a, Version> {
-        self.0.compare_and_swap(key, expected, bytes)
+        self.inner.compare_and_swap(key, expected, bytes)
     }
 
     fn head<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ObjectHead> {
-        self.0.head(key)
+        self.inner.head(key)
     }
 
     fn list<'a>(&'a self, prefix: &'a str, start_after: &'a str, limit: usize) -> StoreFuture<'a, ListPage> {
-        self.0.list(prefix, start_after, limit)
+        self.inner.list(prefix, start_after, limit)
     }
 
     fn delete_many<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Vec<Result<(), ObjectStoreError>>> {
-        self.0.delete_many(keys)
+        self.inner.delete_many(keys)
     }
 
     fn take_requests(&self) -> carnax_core::usage::StoreRequests {
-        self.0.take_requests()
+        self.inner.take_requests()
     }
 
     fn take_retry(&self) -> bool {
-        self.0.take_retry()
+        self.inner.take_retry()
     }
 }

@@ -17,7 +17,7 @@ use carnax_table::{Change, Reason, Run, StoredRow, Table, Writer};
 use futures::future::BoxFuture;
 
 pub use self::search::{KeySearch, StoredKey, Verdict};
-use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress};
+use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
 use super::copy::RowReader;
 use super::plan::Plan;
 use super::upload::{DataFiles, Upload, internal};
@@ -204,11 +204,11 @@ impl Tables {
         Ok(searched)
     }
 
-    /// Returns false if another version came first in each attempt.
+    /// Returns false if the commit has become obsolete.
     async fn drop_empty_columns(
         &self,
         plan: &Plan,
-        empty: BTreeSet<i32>,
+        mut empty: BTreeSet<i32>,
         stored: &[Run],
         upload: &mut Upload<'_>,
     ) -> Result<bool, Problem> {
@@ -217,13 +217,14 @@ impl Tables {
         }
         // Exports may have added files meanwhile. Those are checked during the turn, so that they cannot always come first.
         let _turn = self.turns.take(plan.table.id).await;
-        let checked: BTreeSet<_> = stored.iter().map(Run::path).collect();
+        let mut checked: BTreeSet<_> = stored.iter().map(|run| run.path().to_owned()).collect();
         for attempt in 0..COMMIT_ATTEMPTS {
             let newest = self.plan_attempt(plan, attempt).await?;
             let table = self.metadata(&newest, newest.table.version).await?;
             let mut added = self.files.runs(newest.table.id, &table.manifests()).await?;
-            added.retain(|run| !checked.contains(run.path()));
-            let empty =
+            // Each file is read once. Otherwise each attempt would take longer, and outlast its claim.
+            added.retain(|run| checked.insert(run.path().to_owned()));
+            empty =
                 self.empty_columns(&newest, &empty & &table.erasable_columns(&mut |_| true), &added).await?;
             let table = table.without_columns(&empty);
             let (columns, reason) = (table.columns().clone(), Reason::DroppedColumns);
@@ -233,7 +234,7 @@ impl Tables {
                 return Ok(outcome == Outcome::Committed);
             }
         }
-        Ok(false)
+        Err(contended(plan))
     }
 
     fn erasable(&self, erasure: RowErasure<'_>, table: &Table) -> BTreeSet<i32> {

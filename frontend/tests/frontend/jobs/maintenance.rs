@@ -39,6 +39,14 @@ pub fn worker(frontend: &Frontend) -> Worker {
 }
 
 pub fn worker_with(frontend: &Frontend, change: impl FnOnce(&mut Settings)) -> Worker {
+    worker_on(frontend, BootstrappedStore::new(Arc::clone(&frontend.store)), change)
+}
+
+pub fn worker_on(
+    frontend: &Frontend,
+    store: BootstrappedStore,
+    change: impl FnOnce(&mut Settings),
+) -> Worker {
     let metadata = vec![frontend.metadata.address.clone()];
     let mut settings = Settings::new(metadata, "memory://test".parse().unwrap());
     settings.calls.try_timeout = Duration::from_millis(200);
@@ -51,7 +59,7 @@ pub fn worker_with(frontend: &Frontend, change: impl FnOnce(&mut Settings)) -> W
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
-        object_store: Arc::new(BootstrappedStore::new(Arc::clone(&frontend.store))),
+        object_store: Arc::new(store),
         queues: Arc::new(MemoryQueues::default()),
     };
     let embedded = Embedded::new(&settings, components, "worker").unwrap();

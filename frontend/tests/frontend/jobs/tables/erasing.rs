@@ -1,9 +1,11 @@
 //! Goal: an erasure finds each form of a key and no other key, and never hides what it has skipped.
 //! `testing/faults/erasure.py` searches the bucket of real servers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use carnax_object_store::Verb;
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -12,7 +14,9 @@ use super::reader::{
     append, column, configure, get, load, numbers, put, rows, start_with_table, stored_files, stored_numbers,
     sweep, trim, work_after,
 };
-use crate::frontend::jobs::maintenance::worker;
+use super::rewriting::schema;
+use crate::frontend::bootstrapped_store::BootstrappedStore;
+use crate::frontend::jobs::maintenance::{worker, worker_on};
 use crate::frontend::support::Frontend;
 
 const ERASURES: &str = "/v1/topics/t/erasures";
@@ -72,6 +76,46 @@ async fn the_name_of_a_column_that_a_rewrite_has_dropped_is_erased_too() {
         assert!(!String::from_utf8_lossy(&get(&frontend, &key).await).contains(NAME), "{key}");
     }
     assert_eq!(numbers(&frontend).await, [1]);
+}
+
+/// The last columns of a wide table have no statistics, so the worker reads each new file.
+#[tokio::test]
+async fn the_attempts_to_drop_a_column_do_not_get_longer_while_exports_come_first() {
+    const LOST_ATTEMPTS: usize = 15;
+    let frontend = start_with_table(json!({})).await;
+    let wide: Value = (0..120).map(|index| (format!("c{index}"), index)).collect();
+    let export = async |key: &str, value: &Value| {
+        append(&frontend, json!([{"partition": 0, "key": key, "value": value.to_string()}])).await;
+        load(&frontend).await;
+    };
+    export("a", &wide).await;
+    export("ada", &json!({"secret": 1, "reused": 1})).await;
+    let erasure = start(&frontend, json!({"keys": ["ada"]})).await;
+
+    let (store, mut puts) = BootstrappedStore::holding_puts(Arc::clone(&frontend.store));
+    let worker = worker_on(&frontend, store, |_| {});
+    let (mut reads, mut before) = (Vec::new(), 0);
+    let compete = async {
+        while let Some((key, _hold)) = puts.recv().await {
+            if reads.len() < LOST_ATTEMPTS
+                && key.ends_with(".metadata.json")
+                && !String::from_utf8_lossy(&get(&frontend, &key).await).contains("secret")
+            {
+                reads.push(frontend.store.calls(Verb::Get) - before);
+                export("b", &json!({"reused": (reads.len() == 1).then_some(2)})).await;
+                before = frontend.store.calls(Verb::Get);
+            }
+        }
+    };
+    frontend.metadata.advance(Duration::from_secs(1));
+    tokio::select! {
+        result = worker.work() => assert!(result.is_ok(), "{result:?}"),
+        () = compete => unreachable!("the worker keeps its store"),
+    }
+    assert!(reads[LOST_ATTEMPTS - 1] <= reads[1], "{reads:?}");
+    assert_eq!(finish(&frontend, &erasure).await[0], "copies");
+    assert_eq!(schema(&frontend).await["secret"], Value::Null);
+    assert_eq!(rows(&frontend).await[1]["reused"], 2);
 }
 
 #[tokio::test]
