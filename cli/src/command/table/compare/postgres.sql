@@ -42,7 +42,9 @@ CREATE OR REPLACE TEMP MACRO compare_source_item(item, base, digits) AS format(C
     WHEN base = 'float4' THEN '{0}::float8::text'
     WHEN base = 'bytea' THEN $$upper(encode({0}, 'hex'))$$
     WHEN base IN ('date', 'timestamp') THEN 'to_jsonb({0}) ->> 0'
-    WHEN base = 'timestamptz' THEN $$to_jsonb({0} AT TIME ZONE 'UTC') ->> 0$$
+    -- PostgreSQL can round its last time up to one that it cannot convert.
+    WHEN base = 'timestamptz' THEN $$CASE WHEN isfinite({0}) AND {0} > '294276-12-31 23:59:59.999999Z' THEN '294277-01-01T00:00:00'
+      ELSE to_jsonb({0} AT TIME ZONE 'UTC') ->> 0 END$$
     WHEN base = 'timetz' THEN $$({0} AT TIME ZONE 'UTC')::time::text$$
     WHEN base = 'hstore' THEN 'to_json({0})::text'
     WHEN base = 'interval' THEN $$'P' || extract(year FROM {0}) || 'Y' || extract(month FROM {0}) || 'M' || extract(day FROM {0})
