@@ -76,6 +76,8 @@ class Connect:
         for task in self.call("GET", "/status")["tasks"]:
             assert task["state"] != "FAILED", f"Debezium has failed: {task['trace']}"
         log = self.process.log.read_text(errors="replace")
-        assert "Going to restart connector" not in log, f"Debezium has failed: see {self.process.log}"
+        # MongoDB can end a change stream when a collection is created again. Debezium then resumes it.
+        is_resumable = "ResumableChangeStreamError" in log
+        assert is_resumable or "Going to restart connector" not in log, f"Debezium has failed: see {self.process.log}"
         offsets = [entry["offset"] for entry in self.call("GET", "/offsets")["offsets"]]
         return next((offset for offset in offsets if not offset.get("snapshot") and not offset.get("initsync")), None)

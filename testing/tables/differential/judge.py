@@ -34,8 +34,9 @@ class Reading:
     rows: list[Row] | str
     state: str
     causes: list[Any]
-    # The name of each column in the table.
+    # The name and the type of each column in the table.
     columns: dict[str, str]
+    types: dict[str, str]
 
 
 @dataclass
@@ -53,6 +54,7 @@ class Tally:
 class Judge:
     def __init__(self, deployment: Deployment) -> None:
         self.deployment, self.tally = deployment, Tally()
+        self.known_rows: dict[Seed, list[Row]] = {}
         # A stopped table fails for good.
         deployment.duckdb.connection.execute("SET GLOBAL http_retries = 0")
 
@@ -78,17 +80,21 @@ class Judge:
         if not isinstance(rows, str):
             rows = [{fields.get(name, name): value for name, value in row.items()} for row in rows]
         causes = [cause | {"column": fields.get(cause["column"], cause["column"])} for cause in condition["causes"]]
-        return Reading(rows, condition["state"], causes, {field: name for name, field in fields.items()})
+        types = {fields[column["name"]]: column["type"] for column in description["columns"]}
+        return Reading(rows, condition["state"], causes, {field: name for name, field in fields.items()}, types)
 
     def check(self, seed: Seed, reading: Reading, phase: str, must_be_complete: bool, allows_value_doubts: bool = True) -> None:
         expected, actual, unseen = seed.rows(), reading.rows, seed.unseen
         self.tally.comparisons += 1
+        # The table keeps the values of a column that the source has dropped.
+        earlier = {row[NUMBER]: row for row in self.known_rows.get(seed, [])}
+        known = self.known_rows[seed] = [earlier.get(row[NUMBER], {}) | row for row in expected]
         problems = []
         for cause in reading.causes:
             name = (cause.get("column") or "").removeprefix("_decoded_key.")
-            is_justified = cause["kind"] in VALUE_DOUBTS and any(VALUE_DOUBTS[cause["kind"]](row.get(name)) for row in expected)
+            is_justified = cause["kind"] in VALUE_DOUBTS and any(VALUE_DOUBTS[cause["kind"]](row.get(name)) for row in known)
             self.note(seed, f"reported as {reading.state}: {cause['kind']}{' (out of range)' * is_justified}")
-            if must_be_complete and not (is_justified and allows_value_doubts):
+            if must_be_complete and name not in seed.beyond_limits and not (is_justified and allows_value_doubts):
                 problems.append(f"needless report: {cause}")
         if isinstance(actual, str):
             problems += [] if reading.state == "stopped" else [f"query failed: {actual}"]
@@ -97,7 +103,7 @@ class Judge:
             # It names the generated column, but the following ones are wrong.
             doubted |= {None for cause in reading.causes if cause["kind"] == "shifted_values"}
             has_stale_rows = any(cause["kind"] == "stale_rows" for cause in reading.causes)
-            failing = {cause["column"]: reading.columns.get(cause["column"], "") for cause in reading.causes if cause["kind"] in VALUE_DOUBTS}
+            failing = {cause["column"] for cause in reading.causes if cause["kind"] in VALUE_DOUBTS}
             for difference in self.differences(seed, expected, actual, failing):
                 if None in doubted or difference.column in doubted or (difference.is_surplus_row and has_stale_rows):
                     self.note(seed, "differed where reported")
@@ -126,7 +132,7 @@ class Judge:
         if problems:
             self.fail(seed, f"{phase}, comparison", problems)
 
-    def differences(self, seed: Seed, expected: list[Row], actual: list[Row], failing: dict[str, str]) -> list[Difference]:
+    def differences(self, seed: Seed, expected: list[Row], actual: list[Row], failing: set[str]) -> list[Difference]:
         """A value of a failing column may be null if its row has an error."""
         found, numbered = [], collections.defaultdict(list)
         for row in actual:
@@ -140,7 +146,7 @@ class Judge:
                 self.tally.values += 1
                 for words in equality.destroyed(value):
                     self.excuse(seed, "destroyed by Debezium", words)
-                has_failed = name in failing and failing[name] in (row["_error"] or "")
+                has_failed = name in failing and name.replace("\t", "_") in (row["_error"] or "")
                 if not equality.is_equal(value, row.get(name), name in seed.retyped) and not (has_failed and is_emptied(row.get(name))):
                     text = f"`{name}` of row {wanted[NUMBER]} (offset {row['_offset']}): expected {value!r:.300}, actual {row.get(name)!r:.300}"
                     found.append(Difference(name, f"{text}; _error: {row['_error']!r:.200}" if row["_error"] else text))

@@ -120,7 +120,8 @@ class MySqlTable(Table):
 
     def default(self, column: Column) -> str:
         """Some types only take an expression."""
-        default = super().default(column)
+        # Debezium cannot parse this spelling of no bytes, and would stop for all seeds.
+        default = super().default(column).replace("DEFAULT x''", "DEFAULT ''")
         needs_expression = any(word in column.kind.sql for word in ["text", "blob", "json", "geometry", "point", "vector"])
         return f"DEFAULT ({default.removeprefix('DEFAULT ')})" if needs_expression else default
 

@@ -116,7 +116,7 @@ class Run:
                 seed.note_event()
                 # The snapshot sends all values, and shows which rows are gone.
                 seed.unseen = Unseen()
-            else:
+            if seed.has_empty_source():
                 seed.unseen.deletes = EMPTY_SNAPSHOT
         self.source.forget_connector()
         self.connect.forget_position()
@@ -143,8 +143,11 @@ class Run:
             return
         if options[0] == "--renamed":
             options[1] = reading.columns.get(options[1], options[1])
-        # The owner copies a suggested command only if it fits the migration.
         words = ["carnax", "table", "repair", seed.topic, *options]
+        if options[0] == "--renamed" and re.search("struct<|map<", reading.types[options[2]]):
+            assert "cannot hold these values" in str(self.attempt(seed, shlex.join(words)))
+            return seed.beyond_limits.add(options[2])
+        # The owner copies a suggested command only if it fits the migration.
         suggested = [line for line in re.findall(r"`(carnax table repair [^`]*)`", advice) if shlex.split(line) == words]
         self.command(seed, suggested[0] if suggested else shlex.join(words))
         self.judge.note(seed, f"confirmed with {options[0]}, {'as' if suggested else 'which was not'} suggested")

@@ -176,6 +176,11 @@ class PostgresTable(Table):
         """Only the first value moves, into the generated text. One that does not fit its new column would stop the connector of all seeds."""
         self.insert(nulls=self.after_generated()[1:])
 
+    def has_empty_source(self) -> bool:
+        """Each partition has its own snapshot. A steady table loses no delete, so it needs no excuse for them."""
+        filled = self.source.texts(f"SELECT DISTINCT tableoid FROM {self.name}")
+        return len(filled) < (1 if self.is_steady else len(self.sources))
+
     def needs_preparation(self) -> bool:
         return self.has_index_identity
 

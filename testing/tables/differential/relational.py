@@ -211,7 +211,10 @@ class Table(Seed):
     def add(self, column: Column | None = None) -> None:
         column = column or Column(self.free_name(), self.rng.choice(self.kinds))
         definition = self.definition(column)
-        if self.alter(f"ADD {definition.replace(' NULL DEFAULT', self.rng.choice([' NULL DEFAULT', ' NOT NULL DEFAULT']), 1)}"):
+        # Debezium turns some arrays into null. With NOT NULL, that would stop the connector of all seeds.
+        if self.rng.choice([False, True]) and not column.kind.sql.endswith("[]"):
+            definition = definition.replace(" NULL DEFAULT", " NOT NULL DEFAULT", 1)
+        if self.alter(f"ADD {definition}"):
             self.columns.append(column)
             self.retyped.add(column.name)
             if self.rng.random() < 0.3:
@@ -328,7 +331,11 @@ class Table(Seed):
         """The migrations after which a table must stay complete."""
         for column in [column for column in self.columns if column.kind.sql in self.widenings and column.name != NUMBER]:
             if column.name not in self.key or (column.kind is self.integer and not self.is_partitioned):
-                assert self.convert(column, self.widenings[column.kind.sql])
+                wider = self.widenings[column.kind.sql]
+                # With the scale of an earlier type, the column can need more than 38 digits.
+                if "(38," in wider.sql and column.name in self.retyped:
+                    self.beyond_limits.add(column.name)
+                assert self.convert(column, wider)
                 self.features.add("a widening")
         if len(self.others()) > 1 and self.rng.random() < 0.6:
             self.drop()

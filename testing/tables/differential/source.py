@@ -44,6 +44,8 @@ class Seed(abc.ABC):
         self.unseen = Unseen()
         # These columns may have an earlier type in Carnax.
         self.retyped: set[str] = set()
+        # The columns that may be reported after a routine migration, because it exceeds a limit of the guide.
+        self.beyond_limits: set[str] = set()
         # The generated columns, and those of them that the connector excludes.
         self.generated: list[str] = []
         self.excluded: list[str] = []
@@ -85,6 +87,10 @@ class Seed(abc.ABC):
     @abc.abstractmethod
     def prepare_repair(self) -> None:
         """Does what the guide asks of the source before a repair."""
+
+    def has_empty_source(self) -> bool:
+        """The snapshot of an empty table sends nothing."""
+        return not self.rows()
 
     def needs_preparation(self) -> bool:
         """Whether later changes would be lost without that."""
