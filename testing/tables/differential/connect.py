@@ -77,7 +77,7 @@ class Connect:
             assert task["state"] != "FAILED", f"Debezium has failed: {task['trace']}"
         log = self.process.log.read_text(errors="replace")
         # MongoDB can end a change stream when a collection is created again. Debezium then resumes it.
-        is_resumable = "ResumableChangeStreamError" in log
-        assert is_resumable or "Going to restart connector" not in log, f"Debezium has failed: see {self.process.log}"
+        for cause in log.split("Going to restart connector")[:-1]:
+            assert "ResumableChangeStreamError" in cause, f"Debezium has failed: see {self.process.log}"
         offsets = [entry["offset"] for entry in self.call("GET", "/offsets")["offsets"]]
         return next((offset for offset in offsets if not offset.get("snapshot") and not offset.get("initsync")), None)

@@ -94,7 +94,9 @@ class Judge:
             name = (cause.get("column") or "").removeprefix("_decoded_key.")
             is_justified = cause["kind"] in VALUE_DOUBTS and any(VALUE_DOUBTS[cause["kind"]](row.get(name)) for row in known)
             self.note(seed, f"reported as {reading.state}: {cause['kind']}{' (out of range)' * is_justified}")
-            if must_be_complete and name not in seed.beyond_limits and not (is_justified and allows_value_doubts):
+            if name in seed.beyond_limits:
+                self.excuse(seed, "reported after a routine migration", seed.beyond_limits[name])
+            elif must_be_complete and not (is_justified and allows_value_doubts):
                 problems.append(f"needless report: {cause}")
         if isinstance(actual, str):
             problems += [] if reading.state == "stopped" else [f"query failed: {actual}"]

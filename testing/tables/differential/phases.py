@@ -124,8 +124,11 @@ class Run:
 
     def migrate_routinely(self) -> None:
         """These migrations need no snapshot."""
-        for seed in self.tables:
+        for seed, reading in in_parallel(self.judge.read, self.tables).items():
             seed.widen_and_drop()
+            for column in seed.columns:
+                if needs_too_many_digits(column.kind.sql, reading.types.get(column.name, "")):
+                    seed.beyond_limits[column.name] = "the largest scale that the column has had"
             seed.insert()
         self.compare("widenings and dropped columns", lambda seed: True)
         options = {seed: seed.add_or_rename() for seed in self.tables}
@@ -146,7 +149,8 @@ class Run:
         words = ["carnax", "table", "repair", seed.topic, *options]
         if options[0] == "--renamed" and re.search("struct<|map<", reading.types[options[2]]):
             assert "cannot hold these values" in str(self.attempt(seed, shlex.join(words)))
-            return seed.beyond_limits.add(options[2])
+            seed.beyond_limits[options[2]] = "A renamed column with structs or maps"
+            return
         # The owner copies a suggested command only if it fits the migration.
         suggested = [line for line in re.findall(r"`(carnax table repair [^`]*)`", advice) if shlex.split(line) == words]
         self.command(seed, suggested[0] if suggested else shlex.join(words))
@@ -219,6 +223,7 @@ class Run:
         in_parallel(lambda seed: self.finish_repair(seed, counts[seed]), chosen)
         for seed in chosen:
             self.judge.note(seed, f"repaired with a snapshot: {snapshot}")
+            self.judge.known_rows.pop(seed, None)
             seed.note_event()
             seed.unseen = Unseen()
         readings |= in_parallel(self.judge.read, chosen)
@@ -295,6 +300,12 @@ class Run:
             self.judge.check(seed, reading, phase, must_be_complete(seed), allows_value_doubts)
             if isinstance(seed, Table) and (seeds or seed.rng.random() < COMPARED_SHARE):
                 self.judge.check_comparison(seed, reading, phase)
+
+
+def needs_too_many_digits(source_type: str, table_type: str) -> bool:
+    """Whether a decimal column has a larger scale than a type of the source that already takes all 38 digits."""
+    source, table = re.search(r"\(38,(\d+)\)", source_type), re.search(r"decimal\(\d+, (\d+)\)", table_type)
+    return source is not None and table is not None and int(table[1]) > int(source[1])
 
 
 def in_parallel(action: Callable[[AnySeed], Result], seeds: list[AnySeed]) -> dict[AnySeed, Result]:

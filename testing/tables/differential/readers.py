@@ -21,6 +21,7 @@ from engines import quoted
 def compare(deployment: Deployment, judge: Judge, seeds: list[Seed]) -> None:
     # The last phases contradict tables on purpose, and a stopped one refuses queries.
     seeds = [seed for seed in seeds if deployment.describe(seed.topic)["condition"]["state"] != "stopped"]
+    assert seeds, "all tables are stopped"
     tables = {seed: deployment.duckdb.connection.execute(f"FROM carnax.topics.{quoted(seed.topic)}").to_arrow_table() for seed in seeds}
     with spark.running(deployment, seeds[0].topic) as session:
         for seed, table in tables.items():

@@ -331,11 +331,7 @@ class Table(Seed):
         """The migrations after which a table must stay complete."""
         for column in [column for column in self.columns if column.kind.sql in self.widenings and column.name != NUMBER]:
             if column.name not in self.key or (column.kind is self.integer and not self.is_partitioned):
-                wider = self.widenings[column.kind.sql]
-                # With the scale of an earlier type, the column can need more than 38 digits.
-                if "(38," in wider.sql and column.name in self.retyped:
-                    self.beyond_limits.add(column.name)
-                assert self.convert(column, wider)
+                assert self.convert(column, self.widenings[column.kind.sql])
                 self.features.add("a widening")
         if len(self.others()) > 1 and self.rng.random() < 0.6:
             self.drop()

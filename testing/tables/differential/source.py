@@ -11,7 +11,7 @@ from differential.values import Row
 NUMBER = "n"
 # Changes for which Debezium sends nothing, in the words of the guide.
 HIDDEN_MIGRATION = "a migration that looks harmless"
-EMPTY_SNAPSHOT = "a lost slot or binary log, followed by no snapshot, an incremental one, or one of an empty table"
+EMPTY_SNAPSHOT = "a lost slot or binary log, followed by no snapshot, an incremental one, or one of an empty table or partition"
 SWAPPED = "swapping or renaming tables"
 PARTITION = "attaching, detaching or dropping a partition"
 GENERATED_VALUES = "they would be null in each changed row"
@@ -44,8 +44,8 @@ class Seed(abc.ABC):
         self.unseen = Unseen()
         # These columns may have an earlier type in Carnax.
         self.retyped: set[str] = set()
-        # The columns that may be reported after a routine migration, because it exceeds a limit of the guide.
-        self.beyond_limits: set[str] = set()
+        # The columns that may be reported after a routine migration, with the guide's words for the limit that it exceeds.
+        self.beyond_limits: dict[str, str] = {}
         # The generated columns, and those of them that the connector excludes.
         self.generated: list[str] = []
         self.excluded: list[str] = []
