@@ -11,31 +11,47 @@ use bytes::Bytes;
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_object_store::{
     FaultStore, GetRange, ListPage, MemoryStore, ObjectHead, ObjectStore, ObjectStoreError, Payload,
-    StoreFuture, Version,
+    StoreFuture, Verb, Version,
 };
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-/// The key of a stored object. Its PUT returns when the sender is dropped.
-pub type HeldPut = (String, oneshot::Sender<()>);
+/// A GET or PUT that the store has executed. It returns when the sender is dropped.
+pub type HeldCall = (Verb, String, oneshot::Sender<()>);
 
 #[derive(Debug)]
 pub struct BootstrappedStore {
     inner: Arc<FaultStore<MemoryStore>>,
     is_new: AtomicBool,
-    held_puts: Option<mpsc::UnboundedSender<HeldPut>>,
+    held_calls: Option<mpsc::UnboundedSender<HeldCall>>,
 }
 
 impl BootstrappedStore {
     pub fn new(store: Arc<FaultStore<MemoryStore>>) -> Self {
-        Self { inner: store, is_new: AtomicBool::new(true), held_puts: None }
+        Self { inner: store, is_new: AtomicBool::new(true), held_calls: None }
     }
 
     /// Lets a test act between an upload and its commit.
-    pub fn holding_puts(store: Arc<FaultStore<MemoryStore>>) -> (Self, mpsc::UnboundedReceiver<HeldPut>) {
+    pub fn holding_calls(store: Arc<FaultStore<MemoryStore>>) -> (Self, mpsc::UnboundedReceiver<HeldCall>) {
         let (sender, receiver) = mpsc::unbounded_channel();
-        (Self { held_puts: Some(sender), ..Self::new(store) }, receiver)
+        (Self { held_calls: Some(sender), ..Self::new(store) }, receiver)
+    }
+
+    fn hold<'a, T: Send + 'a>(
+        &'a self,
+        verb: Verb,
+        key: &'a str,
+        call: StoreFuture<'a, T>,
+    ) -> StoreFuture<'a, T> {
+        let Some(held_calls) = &self.held_calls else { return call };
+        Box::pin(async move {
+            let result = call.await;
+            let (hold, released) = oneshot::channel();
+            held_calls.send((verb, key.to_owned(), hold)).unwrap();
+            released.await.unwrap_err();
+            result
+        })
     }
 }
 
@@ -43,7 +59,7 @@ impl ObjectStore for BootstrappedStore {
     fn get<'a>(&'a self, key: &'a str, range: GetRange) -> StoreFuture<'a, (Bytes, Version)> {
         let is_first = key == INCARNATION && self.is_new.swap(false, Ordering::Relaxed);
         if key != BOOTSTRAP && !is_first {
-            return self.inner.get(key, range);
+            return self.hold(Verb::Get, key, self.inner.get(key, range));
         }
         Box::pin(
             self.inner.inner().get(key, range).or_else(move |_| self.inner.inner().get(INCARNATION, range)),
@@ -51,15 +67,7 @@ impl ObjectStore for BootstrappedStore {
     }
 
     fn put_if_absent<'a>(&'a self, key: &'a str, payload: Payload) -> StoreFuture<'a, ()> {
-        let put = self.inner.put_if_absent(key, payload);
-        let Some(held_puts) = &self.held_puts else { return put };
-        Box::pin(async move {
-            put.await?;
-            let (hold, released) = oneshot::channel();
-            held_puts.send((key.to_owned(), hold)).unwrap();
-            released.await.unwrap_err();
-            Ok(())
-        })
+        self.hold(Verb::PutIfAbsent, key, self.inner.put_if_absent(key, payload))
     }
 
     fn compare_and_swap<'a>(

@@ -80,7 +80,7 @@ async fn the_name_of_a_column_that_a_rewrite_has_dropped_is_erased_too() {
 
 /// The last columns of a wide table have no statistics, so the worker reads each new file.
 #[tokio::test]
-async fn the_attempts_to_drop_a_column_do_not_get_longer_while_exports_come_first() {
+async fn each_attempt_to_drop_a_column_reads_only_the_new_data_files() {
     const LOST_ATTEMPTS: usize = 15;
     let frontend = start_with_table(json!({})).await;
     let wide: Value = (0..120).map(|index| (format!("c{index}"), index)).collect();
@@ -92,18 +92,19 @@ async fn the_attempts_to_drop_a_column_do_not_get_longer_while_exports_come_firs
     export("ada", &json!({"secret": 1, "reused": 1})).await;
     let erasure = start(&frontend, json!({"keys": ["ada"]})).await;
 
-    let (store, mut puts) = BootstrappedStore::holding_puts(Arc::clone(&frontend.store));
+    let (store, mut calls) = BootstrappedStore::holding_calls(Arc::clone(&frontend.store));
     let worker = worker_on(&frontend, store, |_| {});
-    let (mut reads, mut before) = (Vec::new(), 0);
+    let (mut reads, mut count) = (Vec::new(), 0);
     let compete = async {
-        while let Some((key, _hold)) = puts.recv().await {
-            if reads.len() < LOST_ATTEMPTS
+        while let Some((verb, key, _hold)) = calls.recv().await {
+            if verb == Verb::Get {
+                count += u32::from(key.ends_with(".parquet"));
+            } else if reads.len() < LOST_ATTEMPTS
                 && key.ends_with(".metadata.json")
                 && !String::from_utf8_lossy(&get(&frontend, &key).await).contains("secret")
             {
-                reads.push(frontend.store.calls(Verb::Get) - before);
+                reads.push(std::mem::take(&mut count));
                 export("b", &json!({"reused": (reads.len() == 1).then_some(2)})).await;
-                before = frontend.store.calls(Verb::Get);
             }
         }
     };
@@ -112,7 +113,7 @@ async fn the_attempts_to_drop_a_column_do_not_get_longer_while_exports_come_firs
         result = worker.work() => assert!(result.is_ok(), "{result:?}"),
         () = compete => unreachable!("the worker keeps its store"),
     }
-    assert!(reads[LOST_ATTEMPTS - 1] <= reads[1], "{reads:?}");
+    assert_eq!(reads[1..], [1; LOST_ATTEMPTS - 1]);
     assert_eq!(finish(&frontend, &erasure).await[0], "copies");
     assert_eq!(schema(&frontend).await["secret"], Value::Null);
     assert_eq!(rows(&frontend).await[1]["reused"], 2);
