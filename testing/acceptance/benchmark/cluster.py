@@ -97,7 +97,7 @@ class Cluster(servers.Cluster):
         """Appends tiny records to a temporary topic until no frontend has requests of the last minute left, as under a lasting load."""
         self.create_topic("budget", 1)
         ended = threading.Event()
-        counts: list[list[float]] = []
+        samples: list[tuple[float, list[float]]] = []
 
         def append(frontend: Server) -> None:
             # Without pauses, these writers would be held back by their responses, and get the savings of the day.
@@ -105,10 +105,13 @@ class Cluster(servers.Cluster):
                 frontend.call("POST", "/v1/topics/budget/partitions/0/records", {"records": [{"value": "x"}]})
 
         def is_spent() -> bool:
-            """In the last two seconds, no frontend has written more segments than its budget allows."""
+            """In the last two seconds, or longer on a busy machine, no frontend has written more segments than its budget allows."""
             time.sleep(0.4)
-            counts.append([frontend.metric(SEGMENTS, must_exist=True) for frontend in self.frontends])
-            return len(counts) > 4 and all(new - old <= 2 * PUTS_PER_SECOND + 2 for old, new in zip(counts[-5], counts[-1], strict=True))
+            samples.append((time.monotonic(), [frontend.metric(SEGMENTS, must_exist=True) for frontend in self.frontends]))
+            if len(samples) < 5:
+                return False
+            (start, before), (end, after) = samples[-5], samples[-1]
+            return all(new - old <= max(2, end - start) * PUTS_PER_SECOND + 2 for old, new in zip(before, after, strict=True))
 
         with concurrent.futures.ThreadPoolExecutor(SPENDERS_PER_FRONTEND * len(self.frontends)) as pool:
             spenders = [pool.submit(append, frontend) for frontend in self.frontends * SPENDERS_PER_FRONTEND]
