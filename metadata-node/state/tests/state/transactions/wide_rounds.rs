@@ -34,6 +34,8 @@ struct History {
     other: u128,
     /// The objects that each worker has yet to write.
     plans: [Vec<Vec<MergePart>>; SIZES.len()],
+    /// The last partition of each worker's plan. Without it, a plan with only damaged slices counts as not received.
+    after: [Option<TopicPartition>; SIZES.len()],
     events: BTreeMap<&'static str, usize>,
 }
 
@@ -81,6 +83,7 @@ impl History {
             is_open: false,
             other: 3,
             plans: Default::default(),
+            after: Default::default(),
             events: BTreeMap::new(),
         }
     }
@@ -186,7 +189,7 @@ impl History {
         }
         let lease = Some(self.take(worker, JobKind::Merge));
         let (seed, now, cluster) = (self.seed, self.fixture.now(), &self.fixture.cluster);
-        let request = PlanMerge { after: None, lease, bytes_max: SIZES[worker] };
+        let request = PlanMerge { after: self.after[worker], lease, bytes_max: SIZES[worker] };
         let mut plan = self.planner.plan(&cluster.state, &request, now).unwrap();
         let due = DueWork::find_with(&mut self.planner, &cluster.state, now, LogIndex(0));
         let is_due = answer::describe_job(&cluster.state, &due, JobKind::Merge, now).due_since.is_some();
@@ -198,6 +201,7 @@ impl History {
             assert!(!slices.any(|source| offsets(other).contains(&source.slice.base_offset)), "seed {seed}");
         }
         let parts = plan.parts.clone();
+        self.after[worker] = parts.last().map(|part| part.on);
         let objects = plan.take_objects();
         assert!(SIZES[worker].is_some() || objects.len() <= 1, "seed {seed}");
         let mut copy = Cluster { state: cluster.state.clone(), ..*cluster };
