@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use carnax_metadata_state::{Command, invariant};
+use carnax_metadata_state::{Command, due, invariant};
 
 use super::{Frontend, Job, random};
 use crate::support::trim;
@@ -51,6 +51,11 @@ impl Run {
                 self.waiting = self.waiting.split_off(&before);
                 self.leased = self.leased.split_off(&before);
             }
+        }
+        // A large queue delivers again after the entries with which the leader finishes a trim or an undeletion.
+        let workers = &mut self.frontend.workers;
+        while due(&workers.writer.cluster.state, workers.now()) {
+            workers.apply(Command::ExpireSessions).unwrap();
         }
     }
 
