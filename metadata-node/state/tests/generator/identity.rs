@@ -146,6 +146,10 @@ impl IdentityModel {
             }
             return;
         }
+        // A record of the dead-letter topic can have a key of its own, which stays held after its redrive.
+        for (_, range) in settlement.acknowledged.iter().filter(|_| source.is_some()) {
+            self.acknowledge(change, &settlement.queue, *range, false);
+        }
         for (original, copy) in unit.originals.iter().zip(records_of(slices)) {
             let Some(original) = *original else { continue };
             let known =
