@@ -180,6 +180,7 @@ impl IdentityModel {
             };
             let is_gone = |id| job_at(change.after, queue, id) == Some(Job::Removed);
             [job, trail.record].iter().any(|id| !jobs.partitions.contains_key(&id.on))
+                || starts_reading_letters(change, queue)
                 || (is_gone(job) && is_gone(trail.record))
                 || trail.letter.is_some_and(|letter| !is_in_letter_topic(change, queue, letter))
         });
@@ -300,6 +301,15 @@ fn queues_of(ledger: &Ledger, on: TopicPartition) -> Vec<GroupName> {
     let queues =
         queues.filter(|(_, jobs)| jobs.partitions.contains_key(&on) || jobs.removed.contains(&on.topic));
     queues.map(|(name, _)| name.clone()).collect()
+}
+
+/// Whether a queue has got its former dead-letter topic as a topic. The letters then run as jobs of their own.
+fn starts_reading_letters(change: &Change, queue: &GroupName) -> bool {
+    let redrives: GroupName = parse(&format!("{queue}{REDRIVE_SUFFIX}"));
+    let had = |name: &GroupName, on: &TopicPartition| {
+        change.before.queues.get(name).is_some_and(|jobs| jobs.partitions.contains_key(on))
+    };
+    change.after.queues[queue].partitions.keys().any(|on| !had(queue, on) && had(&redrives, on))
 }
 
 /// The queue whose redrives this one records.
