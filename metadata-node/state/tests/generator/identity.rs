@@ -12,8 +12,8 @@ use carnax_metadata_state::deliberate_bugs::Threshold;
 use carnax_metadata_state::invariant::{Job, Ledger};
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
-    AppendedSlice, DescribeQueue, FindMessages, FindOnceKey, MessageRange, OnceKey, REDRIVE_SUFFIX,
-    SegmentOutcome, SettleAction, UnitCommit, UnitOutcome,
+    AppendedSlice, DescribeQueue, FindMessages, FindOnceKey, MessageRange, MessageStatus, OnceKey,
+    REDRIVE_SUFFIX, SegmentOutcome, SettleAction, UnitCommit, UnitOutcome,
 };
 
 use crate::change::{Change, Checked, require};
@@ -88,9 +88,13 @@ impl IdentityModel {
         let Some(key) = unit.once.map(|once| (slices[0].topic, once.digest)) else { return };
         let is_lost = |holder: &Holder| {
             let is_running = |queue: &GroupName| {
+                let request = FindMessages { queue: queue.clone(), ids: vec![holder.job] };
+                // The ledger also counts a job that was given back, and waits again.
                 [change.before, change.after]
                     .iter()
                     .all(|ledger| job_at(ledger, queue, holder.job) == Some(Job::Running))
+                    && answer::find_messages(change.state, &request, change.now())
+                        .is_ok_and(|found| found.messages[0].status == Some(MessageStatus::Leased))
             };
             !unit.lost.is_empty()
                 && !holder.is_done
