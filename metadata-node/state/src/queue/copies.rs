@@ -105,6 +105,16 @@ impl Copies {
         for job in originals.chain(replaced.map(|(_, job)| job)).collect::<Vec<_>>() {
             self.unlink(job);
         }
+        self.read_letters(on, from);
+    }
+
+    /// Unlinks the jobs whose letters will run as messages, because the queue reads its former dead-letter topic.
+    pub(super) fn read_letters(&mut self, on: TopicPartition, from: Offset) {
+        let letters =
+            self.links(MessageRange { on, from, to: Offset::MAX }).filter(|(_, link)| link.is_letter);
+        for job in letters.filter_map(|(_, link)| link.job).collect::<Vec<_>>() {
+            self.unlink(job);
+        }
     }
 
     /// Removes the oldest row if a condition holds for its record, the id of its job, and the current letter of that record.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use carnax_core::id::{MessageId, TopicId, TopicPartition};
 use carnax_core::name::GroupName;
+use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::deliberate_bugs::Threshold;
 use carnax_metadata_state::invariant::{Job, Ledger};
@@ -43,10 +44,11 @@ struct Holder {
 }
 
 /// The newest records of a job that has had a dead letter.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Trail {
     record: MessageId,
     letter: Option<MessageId>,
+    redriven_letters: Vec<MessageId>,
 }
 
 impl IdentityModel {
@@ -64,6 +66,7 @@ impl IdentityModel {
         }
         self.forget_trails(change);
         self.check_ids(change)?;
+        check_added_partitions(change)?;
         if !change.tolerates(FrozenFault::OnceKeyIgnoresItsJob) {
             // Keys that were taken again come first: their former jobs must have ended.
             self.check_keys(change)?;
@@ -121,6 +124,10 @@ impl IdentityModel {
     }
 
     fn acknowledge(&mut self, change: &Change, queue: &GroupName, range: MessageRange, is_certain: bool) {
+        // A redrive runs no job.
+        if [change.before, change.after].iter().all(|ledger| source_of(ledger, queue).is_some()) {
+            return;
+        }
         for holder in self.holders.values_mut() {
             let record =
                 self.trails.get(&(queue.clone(), holder.job)).map_or(holder.job, |trail| trail.record);
@@ -150,10 +157,6 @@ impl IdentityModel {
             }
             return;
         }
-        // A record of the dead-letter topic can have a key of its own, which stays held after its redrive.
-        for (_, range) in settlement.acknowledged.iter().filter(|_| source.is_some()) {
-            self.acknowledge(change, &settlement.queue, *range, false);
-        }
         for (original, copy) in unit.originals.iter().zip(records_of(slices)) {
             let Some(original) = *original else { continue };
             let known =
@@ -164,19 +167,20 @@ impl IdentityModel {
                         settlement.acknowledged.iter().any(|(_, range)| covers(*range, letter))
                     }) =>
                 {
-                    *trail = Trail { record: copy, letter: None };
+                    trail.record = copy;
+                    trail.redriven_letters.extend(trail.letter.take());
                 }
                 (Some((_, trail)), None) => trail.letter = Some(copy),
                 (None, None) if job_of(change, &queue, original) == Some(original) => {
-                    self.trails
-                        .insert((queue.clone(), original), Trail { record: original, letter: Some(copy) });
+                    let trail = Trail { record: original, letter: Some(copy), redriven_letters: Vec::new() };
+                    self.trails.insert((queue.clone(), original), trail);
                 }
                 _ => self.holders.values_mut().for_each(|holder| holder.is_open = false),
             }
         }
     }
 
-    /// A queue stops following a job if it is reset, if one of the topics leaves it, or if the records are gone.
+    /// A queue stops following a job if it is reset, if one of the topics leaves it, if it runs its letter, or if the records are gone.
     fn forget_trails(&mut self, change: &Change) {
         self.forget(|queue, job, trail| {
             let Some(jobs) = change.after.queues.get(queue).filter(|_| !is_redefined(change, queue)) else {
@@ -184,7 +188,10 @@ impl IdentityModel {
             };
             let is_gone = |id| job_at(change.after, queue, id) == Some(Job::Removed);
             [job, trail.record].iter().any(|id| !jobs.partitions.contains_key(&id.on))
-                || starts_reading_letters(change, queue)
+                || trail
+                    .redriven_letters
+                    .iter()
+                    .any(|id| job_at(change.after, queue, *id).is_some_and(is_pending))
                 || (is_gone(job) && is_gone(trail.record))
                 || trail.letter.is_some_and(|letter| !is_in_letter_topic(change, queue, letter))
         });
@@ -307,13 +314,21 @@ fn queues_of(ledger: &Ledger, on: TopicPartition) -> Vec<GroupName> {
     queues.map(|(name, _)| name.clone()).collect()
 }
 
-/// Whether a queue has got its former dead-letter topic as a topic. The letters then run as jobs of their own.
-fn starts_reading_letters(change: &Change, queue: &GroupName) -> bool {
-    let redrives: GroupName = parse(&format!("{queue}{REDRIVE_SUFFIX}"));
-    let had = |name: &GroupName, on: &TopicPartition| {
-        change.before.queues.get(name).is_some_and(|jobs| jobs.partitions.contains_key(on))
-    };
-    change.after.queues[queue].partitions.keys().any(|on| !had(queue, on) && had(&redrives, on))
+/// A queue can get its former dead-letter topic as a topic. The letters then run as jobs of their own.
+fn check_added_partitions(change: &Change) -> Checked {
+    for (queue, jobs) in &change.after.queues {
+        let Some(before) = change.before.queues.get(queue) else { continue };
+        for (on, jobs) in jobs.partitions.iter().filter(|(on, _)| !before.partitions.contains_key(on)) {
+            for (offset, _) in (0..).zip(jobs).filter(|(_, job)| is_pending(**job)) {
+                let id = MessageId::new(*on, Offset(offset));
+                let record = record_of(change, queue, id);
+                require(record == Some(id), "the id of a pending message leads to another", || {
+                    format!("{id} in queue {queue}: {record:?}")
+                })?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The queue whose redrives this one records.

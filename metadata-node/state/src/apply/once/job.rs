@@ -133,7 +133,9 @@ impl State {
         ranges: impl Iterator<Item = MessageRange>,
     ) -> impl Iterator<Item = TopicKey> {
         let is_used = at.level >= FeatureLevel::JOB_IDENTITY && self.once.len() > 0;
-        let queue = self.groups.queues.by_name.get(queue).filter(|_| is_used);
+        let queues = &self.groups.queues;
+        // A redrive also acknowledges the records that it skips, which may be jobs of another queue.
+        let queue = queues.by_name.get(queue).filter(|_| is_used && !queues.is_redrive_queue(queue));
         let jobs = ranges.filter_map(move |range| {
             let originals = queue?.copies.within(range).map(|(_, job)| range_of(job));
             Some(std::iter::once(range).chain(originals))

@@ -1,6 +1,7 @@
 //! Goal: a job keeps its id and its once key while it is pending, wherever it goes, and frees the key when it is given up.
 
 pub(crate) mod enqueue;
+mod letter_topic;
 
 use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::offset::Offset;
