@@ -5,6 +5,7 @@ Clients follow the first promotion by themselves, while the old cluster keeps ru
 
 import json
 import pathlib
+import time
 import urllib.error
 from collections.abc import Sequence
 
@@ -20,8 +21,8 @@ from regions import Regions, Site, Standby
 from workload import Workload
 
 
-def audit(site: Site) -> list[object]:
-    return list(view.records(site.frontend, view.AUDIT))
+def audit_before(site: Site, millis: float) -> list[object]:
+    return [record for record in view.records(site.frontend, view.AUDIT) if record["timestamp"] < millis]
 
 
 def take_view(site: Site, workload: Workload) -> view.View:
@@ -42,10 +43,11 @@ def check_withdrawal(fenced: Site) -> None:
     fenced.frontend.open("GET", "/metrics").close()
 
 
-def read_and_kill(fenced: Site, workload: Workload) -> tuple[view.View, list[object]]:
+def read_and_kill(fenced: Site, workload: Workload, promoted_at: float) -> tuple[view.View, list[object]]:
     """Returns the final state and the audit log from the cluster's own nodes, since its backup is under test.
 
     A fenced cluster refuses reads, and no command opens it after a promotion. So this edits the request in its bucket, and leaves no trace there.
+    Its audit log then grows by these reads and by the records that the fence has refused, which are not part of the final state.
     """
     assert fenced.worker is not None
     fenced.worker.kill()
@@ -57,8 +59,8 @@ def read_and_kill(fenced: Site, workload: Workload) -> tuple[view.View, list[obj
         request["fence"] = {"number": request["fence"]["number"] + 1, "is_closed": False}
         bucket.write(path, json.dumps(request).encode())
         fenced.frontend.wait_until_ready()
-        changes = audit(fenced)
         final = take_view(fenced, workload)
+        changes = audit_before(fenced, promoted_at)
         fenced.kill()
     return final, changes
 
@@ -72,6 +74,7 @@ def move(world: Regions, old: Site, standby: Standby, workload: Workload, client
     load.wait_for_steps(workload.random.randint(10, 20))
     moving.wait_for_progress()
     report = standby.promote(new)
+    promoted_at = time.time() * 1_000
     assert report["promotion"]["planned"] and report["complete"] and not report["skipped"], report
     with old.bucket.cut_off():
         new.start()
@@ -80,11 +83,12 @@ def move(world: Regions, old: Site, standby: Standby, workload: Workload, client
     moving.wait_for_progress()
     moving.finish(new)
     check_withdrawal(old)
-    expected, changes = read_and_kill(old, workload)
+    expected, changes = read_and_kill(old, workload, promoted_at)
 
     with old.bucket.cut_off():
         differences.require_none(expected, take_view(new, workload))
-        assert changes and audit(new)[: len(changes)] == changes, "the audit log differs"
+        copied = view.records(new.frontend, view.AUDIT)[: len(changes)]
+        assert changes and copied == changes, f"the audit log lacks {[record for record in changes if record not in copied]}"
         steps = load.steps_in(new.frontend, new.bucket)
         assert len(load.acknowledged) <= steps <= load.sent, f"{steps} steps, but {len(load.acknowledged)} were acknowledged"
         workload.check_behavior(new.cluster, is_planned=True)
