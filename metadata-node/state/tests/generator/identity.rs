@@ -99,9 +99,11 @@ impl IdentityModel {
                     && answer::find_messages(change.state, &request, change.now())
                         .is_ok_and(|found| found.messages[0].status == Some(MessageStatus::Leased))
             };
-            !unit.lost.is_empty()
-                && !holder.is_done
-                && !queues_of(change.before, holder.job.on).iter().any(is_running)
+            let queues = queues_of(change.before, holder.job.on);
+            let is_its_record = |id: &MessageId| {
+                *id == holder.job || queues.iter().any(|queue| job_of(change, queue, *id) == Some(holder.job))
+            };
+            unit.lost.iter().any(is_its_record) && !holder.is_done && !queues.iter().any(is_running)
         };
         if self.holders.get(&key).is_some_and(is_lost) {
             self.holders.remove(&key);

@@ -159,6 +159,7 @@ impl History {
         self.fixture.cluster.apply(Command::ReportJob(report)).unwrap();
         self.note("an abandoned plan with several objects", self.plans[worker].len() > 1);
         self.plans[worker].clear();
+        self.after[worker] = None;
     }
 
     fn lose_workers(&mut self) {
@@ -168,7 +169,7 @@ impl History {
         self.fixture.cluster.now += 61_000;
         self.fixture.renew_session();
         DueWork::find_with(&mut self.planner, &self.fixture.cluster.state, self.fixture.now(), LogIndex(0));
-        self.plans = Default::default();
+        (self.plans, self.after) = Default::default();
     }
 
     fn is_damaged(&self, on: TopicPartition) -> bool {

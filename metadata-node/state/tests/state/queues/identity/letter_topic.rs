@@ -84,6 +84,6 @@ fn a_job_keeps_its_id_if_its_queue_starts_after_its_letter() {
     workers.send_back(0, Some(0));
     workers.read_letters(QueueStart::Latest);
     assert_eq!(workers.deliveries(), (1, vec![(id(1), id(0))]));
-    workers.change(&[0], Cancel).unwrap();
+    workers.change(&[1], Cancel).unwrap();
     assert_eq!(workers.holder("k"), None);
 }

@@ -54,9 +54,13 @@ impl Run {
         }
         // A large queue delivers again after the entries with which the leader finishes a trim or an undeletion.
         let workers = &mut self.frontend.workers;
-        while due(&workers.writer.cluster.state, workers.now()) {
+        for _ in 0..1_000 {
+            if !due(&workers.writer.cluster.state, workers.now()) {
+                return;
+            }
             workers.apply(Command::ExpireSessions).unwrap();
         }
+        panic!("the sweep does not end");
     }
 
     fn append(&mut self) {
