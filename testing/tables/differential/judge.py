@@ -24,7 +24,7 @@ class Difference:
     # None for a whole row.
     column: str | None
     text: str
-    is_surplus_row: bool = False
+    surplus: Row | None = None
 
 
 @dataclass(frozen=True)
@@ -107,9 +107,10 @@ class Judge:
             has_stale_rows = any(cause["kind"] == "stale_rows" for cause in reading.causes)
             failing = {cause["column"] for cause in reading.causes if cause["kind"] in VALUE_DOUBTS}
             for difference in self.differences(seed, expected, actual, failing):
-                if None in doubted or difference.column in doubted or (difference.is_surplus_row and has_stale_rows):
+                surplus = difference.surplus
+                if None in doubted or difference.column in doubted or (surplus and has_stale_rows):
                     self.note(seed, "differed where reported")
-                elif words := unseen.rows or (unseen.deletes if difference.is_surplus_row else unseen.columns.get(difference.column or "")):
+                elif words := unseen.rows or (seed.unseen_delete(surplus) if surplus else unseen.columns.get(difference.column or "")):
                     self.excuse(seed, "differed without an event", words)
                 elif difference.column in seed.generated:
                     self.excuse(seed, "differed without an event", GENERATED_VALUES)
@@ -153,7 +154,7 @@ class Judge:
                     text = f"`{name}` of row {wanted[NUMBER]} (offset {row['_offset']}): expected {value!r:.300}, actual {row.get(name)!r:.300}"
                     found.append(Difference(name, f"{text}; _error: {row['_error']!r:.200}" if row["_error"] else text))
         surplus = [row for rows in numbered.values() for row in rows]
-        return found + [Difference(None, f"surplus row {row.get(NUMBER)} (offset {row['_offset']})", is_surplus_row=True) for row in surplus]
+        return found + [Difference(None, f"surplus row {row.get(NUMBER)} (offset {row['_offset']})", surplus=row) for row in surplus]
 
     def note(self, seed: Seed, outcome: str) -> None:
         self.tally.outcomes[outcome].add(seed.number)

@@ -13,7 +13,7 @@ from differential import comparison, equality
 from differential.connect import Connect
 from differential.judge import VALUE_DOUBTS, Judge, Reading
 from differential.relational import Table
-from differential.source import EMPTY_SNAPSHOT, HIDDEN_SHIFT, NUMBER, Seed, Source, Unseen
+from differential.source import HIDDEN_SHIFT, NUMBER, Seed, Source, Unseen
 from harness.servers import TOKEN
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
@@ -116,8 +116,8 @@ class Run:
                 seed.note_event()
                 # The snapshot sends all values, and shows which rows are gone.
                 seed.unseen = Unseen()
-            if seed.has_empty_source():
-                seed.unseen.deletes = EMPTY_SNAPSHOT
+            if not seed.is_steady:
+                seed.unseen.empty_sources = set(seed.sources) - set(map(seed.source_of, seed.rows()))
         self.source.forget_connector()
         self.connect.forget_position()
         self.connect.resume()

@@ -23,6 +23,14 @@ SUBSTITUTES = re.compile(r"'(|0|0e.*|\\x|1970-01-01.*|[0-]{36})'")
 ODD_NAME = "Größe; it's"
 # Debezium has a placeholder for an unchanged large value of these arrays. It sends null for the others.
 MARKED_ARRAYS = {"text[]", "char(4)[]", "varchar(10)[]", "json[]", "jsonb[]", "bytea[]", "int[]", "bigint[]", "uuid[]"}
+# Whether Debezium turns an array into null. In a column with NOT NULL, that would stop the connector of all seeds.
+BECOMES_NULL = """
+    CREATE FUNCTION becomes_null(value anyelement) RETURNS boolean LANGUAGE sql AS $$
+        SELECT pg_typeof(value)::text LIKE '%[]' AND value::text LIKE '{{%'
+            OR pg_typeof(value)::text = 'numeric[]' AND value::text ~ 'NaN|Infinity'
+            OR pg_typeof(value)::text = 'mood[]' AND value::text ~ 'NULL'
+    $$;
+"""
 
 
 class Postgres(Source):
@@ -39,7 +47,7 @@ class Postgres(Source):
         self.connection = cleanup.enter_context(psycopg.connect(host=host, port=POSTGRES_PORT, user="postgres", dbname="shop", autocommit=True))
         # A prepared query fails after a change of type.
         self.connection.prepare_threshold = None
-        self.connection.execute(f"{postgres_kinds.DEFINITIONS} {guide.signal_table()} CREATE TABLE marks (id serial PRIMARY KEY)")
+        self.connection.execute(f"{postgres_kinds.DEFINITIONS} {BECOMES_NULL} {guide.signal_table()} CREATE TABLE marks (id serial PRIMARY KEY)")
         self.connection.execute("SET TimeZone = 'UTC'; SET IntervalStyle = 'iso_8601'")
         self.address = {"database.hostname": host, "database.port": str(POSTGRES_PORT), "database.user": "postgres"}
         self.attachment = "postgres", f"host={host} port={POSTGRES_PORT} user=postgres dbname=shop"
@@ -100,6 +108,11 @@ class PostgresTable(Table):
             self.set_identity(table)
         if self.has_index_identity:
             self.use_index()
+
+    def not_null(self, column: Column) -> str:
+        if column.kind.sql.endswith("[]"):
+            self.features.add("an array with NOT NULL")
+        return f"CHECK (NOT becomes_null({self.quoted(column.name)})) NOT NULL"
 
     def use_index(self) -> None:
         index = f"numbers{self.next_number()}"
@@ -176,10 +189,12 @@ class PostgresTable(Table):
         """Only the first value moves, into the generated text. One that does not fit its new column would stop the connector of all seeds."""
         self.insert(nulls=self.after_generated()[1:])
 
-    def has_empty_source(self) -> bool:
-        """Each partition has its own snapshot. A steady table loses no delete, so it needs no excuse for them."""
-        filled = self.source.texts(f"SELECT DISTINCT tableoid FROM {self.name}")
-        return len(filled) < (1 if self.is_steady else len(self.sources))
+    def source_of(self, row: Row) -> str:
+        if not self.is_partitioned:
+            return super().source_of(row)
+        has_row = f"satisfies_hash_partition({self.literal(self.name)}::regclass, {PARTITIONS}, index, {self.literal(row['id'])}::int)"
+        [[index]] = self.source.texts(f"SELECT index FROM generate_series(0, {PARTITIONS - 1}) AS index WHERE {has_row}")
+        return self.sources[int(str(index))]
 
     def needs_preparation(self) -> bool:
         return self.has_index_identity

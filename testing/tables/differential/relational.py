@@ -111,6 +111,9 @@ class Table(Seed):
     def default(self, column: Column) -> str:
         return f"DEFAULT {column.kind.write.format(self.literal(column.kind.draw(self.rng)))}"
 
+    def not_null(self, column: Column) -> str:
+        return "NOT NULL"
+
     def primary_key(self, key: list[str]) -> str:
         return "PRIMARY KEY (" + ", ".join(map(self.quoted, key)) + ")"
 
@@ -211,9 +214,8 @@ class Table(Seed):
     def add(self, column: Column | None = None) -> None:
         column = column or Column(self.free_name(), self.rng.choice(self.kinds))
         definition = self.definition(column)
-        # Debezium turns some arrays into null. With NOT NULL, that would stop the connector of all seeds.
-        if self.rng.choice([False, True]) and not column.kind.sql.endswith("[]"):
-            definition = definition.replace(" NULL DEFAULT", " NOT NULL DEFAULT", 1)
+        if self.rng.choice([False, True]) and " NULL DEFAULT" in definition:
+            definition = definition.replace(" NULL DEFAULT", f" {self.not_null(column)} DEFAULT", 1)
         if self.alter(f"ADD {definition}"):
             self.columns.append(column)
             self.retyped.add(column.name)

@@ -25,6 +25,8 @@ class Unseen:
 
     columns: dict[str, str] = field(default_factory=dict)
     deletes: str | None = None
+    # The tables or partitions whose snapshot has sent nothing, so their deletes are unseen.
+    empty_sources: set[str] = field(default_factory=set)
     # Any row may differ.
     rows: str | None = None
 
@@ -88,9 +90,13 @@ class Seed(abc.ABC):
     def prepare_repair(self) -> None:
         """Does what the guide asks of the source before a repair."""
 
-    def has_empty_source(self) -> bool:
-        """The snapshot of an empty table sends nothing."""
-        return not self.rows()
+    def source_of(self, row: Row) -> str:
+        return self.sources[0]
+
+    def unseen_delete(self, row: Row) -> str | None:
+        """Why no event has deleted a row, in the words of the guide."""
+        is_in_empty_source = self.unseen.empty_sources and self.source_of(row) in self.unseen.empty_sources
+        return EMPTY_SNAPSHOT if is_in_empty_source else self.unseen.deletes
 
     def needs_preparation(self) -> bool:
         """Whether later changes would be lost without that."""
