@@ -90,14 +90,20 @@ impl Copies {
     /// Makes the records of a job independent of each other.
     pub(super) fn unlink(&mut self, job: MessageId) {
         for record in self.of_job(job).collect::<Vec<_>>() {
-            let link = &mut self.by_record[&record];
-            link.job = None;
+            self.unlink_record(record);
+        }
+    }
+
+    fn unlink_record(&mut self, record: MessageId) {
+        let link = &mut self.by_record[&record];
+        if let Some(job) = link.job.take() {
             self.by_job.remove(&(job, link.number));
         }
     }
 
     /// Unlinks the jobs of which an earlier record runs again, because two messages must not have the same id.
     pub(super) fn restart(&mut self, on: TopicPartition, from: Offset) {
+        self.read_letters(on, from);
         let (first, end) = (MessageId::new(on, from), MessageId::new(on, Offset::MAX));
         let originals = self.by_job.range((first, 0)..(end, 0)).map(|((job, _), _)| *job);
         let copies = self.within(MessageRange { on, from, to: Offset::MAX });
@@ -105,15 +111,14 @@ impl Copies {
         for job in originals.chain(replaced.map(|(_, job)| job)).collect::<Vec<_>>() {
             self.unlink(job);
         }
-        self.read_letters(on, from);
     }
 
-    /// Unlinks the jobs whose letters will run as messages, because the queue reads its former dead-letter topic.
+    /// Gives letters their own ids, because the queue reads its former dead-letter topic. A redriven job keeps its id.
     pub(super) fn read_letters(&mut self, on: TopicPartition, from: Offset) {
         let letters =
             self.links(MessageRange { on, from, to: Offset::MAX }).filter(|(_, link)| link.is_letter);
-        for job in letters.filter_map(|(_, link)| link.job).collect::<Vec<_>>() {
-            self.unlink(job);
+        for letter in letters.map(|(record, _)| *record).collect::<Vec<_>>() {
+            self.unlink_record(letter);
         }
     }
 

@@ -44,11 +44,10 @@ struct Holder {
 }
 
 /// The newest records of a job that has had a dead letter.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Trail {
     record: MessageId,
     letter: Option<MessageId>,
-    redriven_letters: Vec<MessageId>,
 }
 
 impl IdentityModel {
@@ -169,12 +168,11 @@ impl IdentityModel {
                         settlement.acknowledged.iter().any(|(_, range)| covers(*range, letter))
                     }) =>
                 {
-                    trail.record = copy;
-                    trail.redriven_letters.extend(trail.letter.take());
+                    *trail = Trail { record: copy, letter: None };
                 }
                 (Some((_, trail)), None) => trail.letter = Some(copy),
                 (None, None) if job_of(change, &queue, original) == Some(original) => {
-                    let trail = Trail { record: original, letter: Some(copy), redriven_letters: Vec::new() };
+                    let trail = Trail { record: original, letter: Some(copy) };
                     self.trails.insert((queue.clone(), original), trail);
                 }
                 _ => self.holders.values_mut().for_each(|holder| holder.is_open = false),
@@ -182,7 +180,7 @@ impl IdentityModel {
         }
     }
 
-    /// A queue stops following a job if it is reset, if one of the topics leaves it, if it runs its letter, or if the records are gone.
+    /// A queue stops following a job if it is reset, if one of the topics leaves it, or if the records are gone.
     fn forget_trails(&mut self, change: &Change) {
         self.forget(|queue, job, trail| {
             let Some(jobs) = change.after.queues.get(queue).filter(|_| !is_redefined(change, queue)) else {
@@ -190,10 +188,6 @@ impl IdentityModel {
             };
             let is_gone = |id| job_at(change.after, queue, id) == Some(Job::Removed);
             [job, trail.record].iter().any(|id| !jobs.partitions.contains_key(&id.on))
-                || trail
-                    .redriven_letters
-                    .iter()
-                    .any(|id| job_at(change.after, queue, *id).is_some_and(is_pending))
                 || (is_gone(job) && is_gone(trail.record))
                 || trail.letter.is_some_and(|letter| !is_in_letter_topic(change, queue, letter))
         });

@@ -3,6 +3,7 @@
 use carnax_core::id::MessageId;
 use carnax_metadata_state::Command;
 use carnax_rpc::MessageChange::Cancel;
+use carnax_rpc::MessageStatus::Leased;
 use carnax_rpc::{OnceKey, PurgeQueue, PutQueue, QueueStart, UnitCommit};
 
 use super::{MINUTE, WITH_DEAD_LETTERS, Workers, id, put};
@@ -71,19 +72,22 @@ fn a_letter_that_runs_in_its_own_queue_has_its_own_id() {
             workers.send_back(0, Some(0));
         }
         workers.read_letters(if has_bookmark { QueueStart::Latest } else { QueueStart::Earliest });
-        assert_eq!(workers.deliveries(), (1 + usize::from(is_redriven), Vec::new()), "{has_bookmark}");
+        let redriven = Vec::from_iter(is_redriven.then(|| (id(1), id(0))));
+        assert_eq!(workers.deliveries(), (1 + redriven.len(), redriven), "{has_bookmark}");
         assert_eq!(workers.holder("k"), Some(0));
     }
 }
 
 #[test]
-fn a_job_keeps_its_id_if_its_queue_starts_after_its_letter() {
+fn a_running_job_keeps_its_id_and_key_when_its_queue_starts_to_read_its_letter() {
     let mut workers = Workers::new(1, &[WITH_DEAD_LETTERS]);
     assert!(workers.enqueue("k", MINUTE));
     workers.dead_letter(0, true);
     workers.send_back(0, Some(0));
-    workers.read_letters(QueueStart::Latest);
     assert_eq!(workers.deliveries(), (1, vec![(id(1), id(0))]));
+    workers.read_letters(QueueStart::Earliest);
+    workers.reload();
+    assert_eq!((workers.states([0]), workers.holder("k")), (vec![Leased], Some(0)));
     workers.change(&[1], Cancel).unwrap();
     assert_eq!(workers.holder("k"), None);
 }
