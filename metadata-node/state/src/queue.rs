@@ -64,7 +64,7 @@ pub(crate) use self::admin::QueueChange;
 pub(crate) use self::bookmark::Bookmark;
 use self::capacity::{Sizes, Usage};
 pub(crate) use self::check::{check_budget, check_receive, check_settle, name_in_use};
-pub(crate) use self::copies::{Copies, Link, Place};
+pub(crate) use self::copies::{Copies, CopyKind, Link, Place};
 pub(crate) use self::endings::{Bitmap, Ending, Endings, end as bitmap_end};
 use self::errors::Errors;
 pub(crate) use self::extent::Extent;

@@ -163,8 +163,7 @@ fn moved_messages_have_no_other_rows((state, queue): (&State, &Queue)) -> bool {
 fn jobs_with_copies_do_not_run((_, queue): (&State, &Queue)) -> bool {
     let mut rebuilt = Copies::default();
     queue.copies.iter().all(|(record, link)| {
-        let job = queue.copies.job_of(record);
-        rebuilt.try_insert(record, link) && (job == record || queue.run_of(job).is_none())
+        rebuilt.try_insert(record, link) && link.job.is_none_or(|job| queue.run_of(job).is_none())
     }) && rebuilt == queue.copies
         && queue.copies.len() <= QUEUE_COPIES_MAX
 }

@@ -14,8 +14,21 @@ pub(crate) struct Link {
     /// Orders the links of a queue by age.
     number: u64,
     /// `None` once the queue no longer follows the job. The row still tells its letters from those of other queues.
-    job: Option<MessageId>,
+    pub(crate) job: Option<MessageId>,
     is_letter: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CopyKind {
+    Letter,
+    Redriven,
+}
+
+impl Link {
+    /// A letter that runs as a message is a job of its own. This happens if a queue reads its former dead-letter topic.
+    fn job_as(self, kind: CopyKind) -> Option<MessageId> {
+        self.job.filter(|_| self.is_letter == (kind == CopyKind::Letter))
+    }
 }
 
 /// Where a job is.
@@ -44,9 +57,9 @@ impl Copies {
         self.by_record.iter().map(|(record, link)| (*record, *link))
     }
 
-    /// The id of the job that a record belongs to.
+    /// The id of the job that a message belongs to.
     pub(crate) fn job_of(&self, record: MessageId) -> MessageId {
-        self.by_record.get(&record).and_then(|link| link.job).unwrap_or(record)
+        self.by_record.get(&record).and_then(|link| link.job_as(CopyKind::Redriven)).unwrap_or(record)
     }
 
     pub(crate) fn place(&self, job: MessageId) -> Place {
@@ -55,13 +68,17 @@ impl Copies {
         Place { record: newest.next().unwrap_or(job), letter }
     }
 
-    /// The copies in a range, with their jobs.
-    pub(crate) fn within(&self, range: MessageRange) -> impl Iterator<Item = (MessageId, MessageId)> {
-        self.links(range).filter_map(|(record, link)| Some((*record, link.job?)))
+    /// The copies of one kind in a range, with their jobs.
+    pub(crate) fn within(
+        &self,
+        range: MessageRange,
+        kind: CopyKind,
+    ) -> impl Iterator<Item = (MessageId, MessageId)> {
+        self.links(range).filter_map(move |(record, link)| Some((*record, link.job_as(kind)?)))
     }
 
-    pub(crate) fn job_ids(&self, ranges: impl Iterator<Item = MessageRange>) -> JobIds {
-        let mut jobs: Vec<_> = ranges.flat_map(|range| self.within(range)).collect();
+    pub(crate) fn job_ids(&self, ranges: impl Iterator<Item = (MessageRange, CopyKind)>) -> JobIds {
+        let mut jobs: Vec<_> = ranges.flat_map(|(range, kind)| self.within(range, kind)).collect();
         jobs.sort_unstable();
         JobIds(jobs)
     }
@@ -71,9 +88,9 @@ impl Copies {
     }
 
     /// Notes the newest record of a job.
-    pub(super) fn add(&mut self, record: MessageId, job: MessageId, is_letter: bool) {
+    pub(super) fn add(&mut self, record: MessageId, job: MessageId, kind: CopyKind) {
         let number = self.by_age.get_max().map_or(0, |(newest, _)| newest.saturating_add(1));
-        self.try_insert(record, Link { number, job: Some(job), is_letter });
+        self.try_insert(record, Link { number, job: Some(job), is_letter: kind == CopyKind::Letter });
     }
 
     /// Adds a row unless its record or its number is taken.
@@ -101,24 +118,22 @@ impl Copies {
         }
     }
 
-    /// Unlinks the jobs of which an earlier record runs again, because two messages must not have the same id.
+    /// Prepares for records that run again, because two messages must not have the same id. The first record of a job has
+    /// its id if it runs, and otherwise the newest one.
     pub(super) fn restart(&mut self, on: TopicPartition, from: Offset) {
-        self.read_letters(on, from);
         let (first, end) = (MessageId::new(on, from), MessageId::new(on, Offset::MAX));
         let originals = self.by_job.range((first, 0)..(end, 0)).map(|((job, _), _)| *job);
-        let copies = self.within(MessageRange { on, from, to: Offset::MAX });
-        let replaced = copies.filter(|(record, job)| self.of_job(*job).next_back() != Some(*record));
-        for job in originals.chain(replaced.map(|(_, job)| job)).collect::<Vec<_>>() {
+        for job in originals.collect::<Vec<_>>() {
             self.unlink(job);
         }
-    }
 
-    /// Gives letters their own ids, because the queue reads its former dead-letter topic. A redriven job keeps its id.
-    pub(super) fn read_letters(&mut self, on: TopicPartition, from: Offset) {
-        let letters =
-            self.links(MessageRange { on, from, to: Offset::MAX }).filter(|(_, link)| link.is_letter);
-        for letter in letters.map(|(record, _)| *record).collect::<Vec<_>>() {
-            self.unlink_record(letter);
+        let copies = self.within(MessageRange { on, from, to: Offset::MAX }, CopyKind::Redriven);
+        let others = copies.filter_map(|(record, job)| {
+            let place = self.place(job);
+            if place.record == record { place.letter } else { Some(record) }
+        });
+        for record in others.collect::<Vec<_>>() {
+            self.unlink_record(record);
         }
     }
 
@@ -126,7 +141,7 @@ impl Copies {
     /// The headers of a letter name only the record that has died, so its redrive needs this row to find the job.
     pub(super) fn remove_oldest_if(&mut self, condition: impl Fn(MessageId) -> bool) -> bool {
         let Some((number, record)) = self.by_age.get_min().copied() else { return false };
-        let job = self.job_of(record);
+        let job = self.by_record[&record].job.unwrap_or(record);
         let place = self.place(job);
         let letter = place.letter.filter(|_| place.record == record);
         if ![record, job].into_iter().chain(letter).all(condition) {

@@ -66,7 +66,6 @@ impl Queue {
             let position = bookmark.progress(on).map_or(Position::at(Offset::ZERO), Progress::position);
             self.positions.insert(on, position);
             self.trim(topics, &Holes::default(), now, on);
-            self.copies.read_letters(on, self.positions[&on].next);
         }
     }
 

@@ -8,7 +8,7 @@ use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{AppendedSlice, MessageRange, MessageStatus, UnitSettlement, redrive_queue};
 
-use super::copies::Place;
+use super::copies::{CopyKind, Place};
 use super::extent::Extent;
 use super::{Ending, Queue, Queues, partition_of, range_of};
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -174,7 +174,7 @@ impl Queue {
             && self.letter_topic(topics) == Some(letter.on.topic)
             && self.copies.place(job) == (Place { record: original, letter: None })
         {
-            self.copies.add(letter, job, true);
+            self.copies.add(letter, job, CopyKind::Letter);
         }
     }
 
@@ -202,13 +202,14 @@ impl Queue {
             && self.positions.contains_key(&copy.on)
             && !deliberate_bugs::makes(DeliberateBug::RedriveLosesId)
         {
-            self.copies.add(copy, job, false);
+            self.copies.add(copy, job, CopyKind::Redriven);
         }
     }
 
     /// Stops following the jobs whose letters a unit has sent to an unknown place, or they would count as discarded.
     fn unlink_untraced(&mut self, unit: &UnitSettlement) {
-        let letters = unit.acknowledged.iter().flat_map(|(_, range)| self.copies.within(*range));
+        let letters =
+            unit.acknowledged.iter().flat_map(|(_, range)| self.copies.within(*range, CopyKind::Letter));
         let untraced = letters.filter(|(letter, job)| self.copies.place(*job).letter == Some(*letter));
         for (_, job) in untraced.collect::<Vec<_>>() {
             self.copies.unlink(job);

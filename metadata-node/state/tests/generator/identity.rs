@@ -189,7 +189,6 @@ impl IdentityModel {
             let is_gone = |id| job_at(change.after, queue, id) == Some(Job::Removed);
             [job, trail.record].iter().any(|id| !jobs.partitions.contains_key(&id.on))
                 || (is_gone(job) && is_gone(trail.record))
-                || trail.letter.is_some_and(|letter| !is_in_letter_topic(change, queue, letter))
         });
     }
 
@@ -245,6 +244,9 @@ impl IdentityModel {
     /// Whether a job is pending, in each of its queues. `None` where the ledger does not show it.
     fn states(&self, change: &Change, job: MessageId) -> Vec<Option<bool>> {
         let state = |queue: &GroupName| match self.trails.get(&(queue.clone(), job)) {
+            Some(Trail { letter: Some(letter), .. }) if !is_in_letter_topic(change, queue, *letter) => {
+                Some(false)
+            }
             Some(Trail { letter: Some(letter), .. }) => is_listed(change.after, queue, *letter),
             Some(trail) => job_at(change.after, queue, trail.record).map(is_pending),
             // It may have a copy that the model has lost sight of.

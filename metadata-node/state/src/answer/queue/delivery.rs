@@ -20,7 +20,7 @@ use super::schedule;
 use crate::State;
 use crate::answer::plan_fetch;
 use crate::feature_level::FeatureLevel;
-use crate::queue::{Extent, Queue, Room, Scope, check_receive, partition_of};
+use crate::queue::{CopyKind, Extent, Queue, Room, Scope, check_receive, partition_of};
 
 /// A reply gets no further plans when they have this many inline bytes.
 const INLINE_BYTES_MAX: usize = 4 * limits::PLAN_INLINE_BYTES_MAX;
@@ -69,7 +69,8 @@ pub fn received(
     ranges.sort_by_key(|(range, ..)| rank(range.on));
     ranges.retain(|(_, _, dead)| dead.is_none());
     reply.leased = planner.plan_leased(ranges.into_iter().map(|(range, deliveries, _)| (range, deliveries)));
-    reply.jobs = queue.copies.job_ids(reply.leased.iter().map(|leased| leased.messages.range));
+    reply.jobs =
+        queue.copies.job_ids(reply.leased.iter().map(|leased| (leased.messages.range, CopyKind::Redriven)));
     let count: u64 = reply.leased.iter().map(|leased| leased.messages.range.count()).sum();
     if count > 0 {
         reply.due_in_ms = None;

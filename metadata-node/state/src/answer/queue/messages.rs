@@ -21,7 +21,7 @@ use super::soonest::{self, Due};
 use crate::State;
 use crate::answer::page_limit;
 use crate::feature_level::FeatureLevel;
-use crate::queue::{Extent, Fate, Move, Place, Queue, Run, check_ids, partition_of, range_of};
+use crate::queue::{CopyKind, Extent, Fate, Move, Place, Queue, Run, check_ids, partition_of, range_of};
 
 /// Finds the messages in a range. Each function returns its first parts in order: more than a page, or all.
 struct Search<'a> {
@@ -67,7 +67,9 @@ pub fn list_messages(state: &State, request: &ListMessages, now: Timestamp) -> R
         }
     }
     page.errors = queue.errors.texts(page.ranges.iter().map(|listed| listed.messages.range));
-    page.jobs = queue.copies.job_ids(page.ranges.iter().map(|listed| listed.messages.range));
+    let kind =
+        |listed: &ListedRange| if listed.history.is_letter { CopyKind::Letter } else { CopyKind::Redriven };
+    page.jobs = queue.copies.job_ids(page.ranges.iter().map(|listed| (listed.messages.range, kind(listed))));
     // A letter whose job has lost its topic can be named only by its own id.
     page.jobs
         .0

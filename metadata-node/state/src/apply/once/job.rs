@@ -18,7 +18,7 @@ use crate::feature_level::FeatureLevel;
 use crate::limit_share::Holding;
 use crate::log::segment::Moment;
 use crate::producer::once::{FirstRecord, KeyedJob, Stage, TopicKey};
-use crate::queue::{Fate, range_of};
+use crate::queue::{CopyKind, Fate, range_of};
 use crate::state::State;
 
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1_000;
@@ -137,7 +137,7 @@ impl State {
         // A redrive also acknowledges the records that it skips, which may be jobs of another queue.
         let queue = queues.by_name.get(queue).filter(|_| is_used && !queues.is_redrive_queue(queue));
         let jobs = ranges.filter_map(move |range| {
-            let originals = queue?.copies.within(range).map(|(_, job)| range_of(job));
+            let originals = queue?.copies.within(range, CopyKind::Redriven).map(|(_, job)| range_of(job));
             Some(std::iter::once(range).chain(originals))
         });
         jobs.flatten().flat_map(|range| self.once.within(range))

@@ -263,6 +263,31 @@ fn a_job_keeps_its_id_and_key_if_retention_has_left_only_its_second_letter() {
 }
 
 #[test]
+fn after_a_reset_the_newest_record_has_the_id_and_key_if_the_first_is_gone() {
+    for newest in [1, 2] {
+        let mut workers = Workers::new(1, &[WITH_DEAD_LETTERS]);
+        assert!(workers.enqueue("k", MINUTE));
+        workers.dead_letter(0, true);
+        workers.send_back(0, Some(0));
+        workers.dead_letter(1, true);
+        if newest == 2 {
+            workers.send_back(1, Some(1));
+        }
+        workers.trim_to(1);
+        workers.apply(reset(QueueReset::All(QueueStart::Earliest))).unwrap();
+        workers.reload();
+        assert_eq!((workers.states([0]), workers.holder("k")), (vec![Waiting], Some(0)));
+        assert_eq!(workers.call(&workers.request(1, 10)).unwrap().jobs.0, [(id(newest), id(0))]);
+
+        workers.settle(1, newest..newest + 1, SettleAction::Reject);
+        workers.take_dead_letters(9, 1).unwrap();
+        workers.store(copy_unit("q", range(0, newest..newest + 1), 2, Some(id(newest))));
+        workers.send_back(2, Some(newest));
+        assert_eq!(workers.call(&workers.request(2, 10)).unwrap().jobs.0, [(id(newest + 1), id(0))]);
+    }
+}
+
+#[test]
 fn a_discarded_letter_frees_the_key_and_a_letter_that_leaves_unseen_does_not() {
     let mut workers = Workers::new(1, &[WITH_DEAD_LETTERS]);
     let keys = ["discarded", "old client", "old letter", "forged"];

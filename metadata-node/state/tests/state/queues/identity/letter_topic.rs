@@ -3,10 +3,10 @@
 use carnax_core::id::MessageId;
 use carnax_metadata_state::Command;
 use carnax_rpc::MessageChange::Cancel;
-use carnax_rpc::MessageStatus::Leased;
-use carnax_rpc::{OnceKey, PurgeQueue, PutQueue, QueueStart, UnitCommit};
+use carnax_rpc::MessageStatus::{DeadLettered, Discarded, Leased, Waiting};
+use carnax_rpc::{OnceKey, PurgeQueue, PutQueue, QueueReset, QueueStart, UnitCommit};
 
-use super::{MINUTE, WITH_DEAD_LETTERS, Workers, id, put};
+use super::{MINUTE, WITH_DEAD_LETTERS, Workers, id, put, reset};
 use crate::support::{slice, topic_id, unit};
 
 /// A redrive acknowledges the records that it skips, and those that it copies.
@@ -74,8 +74,31 @@ fn a_letter_that_runs_in_its_own_queue_has_its_own_id() {
         workers.read_letters(if has_bookmark { QueueStart::Latest } else { QueueStart::Earliest });
         let redriven = Vec::from_iter(is_redriven.then(|| (id(1), id(0))));
         assert_eq!(workers.deliveries(), (1 + redriven.len(), redriven), "{has_bookmark}");
-        assert_eq!(workers.holder("k"), Some(0));
+        assert_eq!(workers.holder("k"), is_redriven.then_some(0));
     }
+}
+
+#[test]
+fn a_discarded_job_does_not_take_its_key_back_when_its_queue_reads_its_letter() {
+    let mut workers = Workers::new(1, &[WITH_DEAD_LETTERS]);
+    assert!(workers.enqueue("k", OnceKey::WHILE_PENDING));
+    workers.dead_letter(0, true);
+    workers.discard_letter(0);
+    workers.read_letters(QueueStart::Earliest);
+    assert_eq!((workers.states([0]), workers.holder("k")), (vec![Discarded], None));
+}
+
+#[test]
+fn a_dead_job_has_its_id_again_when_its_dead_letter_topic_returns() {
+    let mut workers = Workers::new(1, &[WITH_DEAD_LETTERS]);
+    assert!(workers.enqueue("k", MINUTE));
+    workers.dead_letter(0, true);
+    workers.read_letters(QueueStart::Earliest);
+    workers.apply(reset(QueueReset::All(QueueStart::Latest))).unwrap();
+    workers.apply(Command::PutQueue(put(Some(&["t"]), &[WITH_DEAD_LETTERS]))).unwrap();
+    assert_eq!(workers.states([0]), [DeadLettered]);
+    workers.send_back(0, Some(0));
+    assert_eq!((workers.states([0]), workers.holder("k")), (vec![Waiting], Some(0)));
 }
 
 #[test]
