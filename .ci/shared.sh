@@ -43,6 +43,8 @@ offline() {
 build_programs() {
   local messages
   messages=$(cargo build --workspace --bins --examples --test formats --profile "$1" --message-format json-render-diagnostics) || return
+  # Build scripts and macros have unoptimized copies of some libraries, whose names would be ambiguous.
+  [[ $1 == test ]] || messages=$(grep --invert-match '"opt_level":"0"' <<<"$messages")
   grep --only-matching '/[^"]*\.rlib' <<<"$messages" | sort --unique >"$target/${1/test/debug}/libraries.txt"
 }
 
