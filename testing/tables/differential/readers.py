@@ -22,7 +22,9 @@ def compare(deployment: Deployment, judge: Judge, seeds: list[Seed]) -> None:
     # The last phases contradict tables on purpose, and a stopped one refuses queries.
     seeds = [seed for seed in seeds if deployment.describe(seed.topic)["condition"]["state"] != "stopped"]
     assert seeds, "all tables are stopped"
-    tables = {seed: deployment.duckdb.connection.execute(f"FROM carnax.topics.{quoted(seed.topic)}").to_arrow_table() for seed in seeds}
+    # By default, each result reserves room for a million rows. With hundreds of them, the process is too large to fork.
+    query = deployment.duckdb.connection.execute
+    tables = {seed: query(f"FROM carnax.topics.{quoted(seed.topic)}").to_arrow_table(batch_size=2048) for seed in seeds}
     with spark.running(deployment, seeds[0].topic) as session:
         for seed, table in tables.items():
             # Python's dates cannot hold all values, so the rows come as Arrow.
