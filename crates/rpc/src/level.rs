@@ -77,3 +77,6 @@ pub const STANDALONE_METADATA: u32 = V0_6;
 pub const JOB_IDENTITY: u32 = V0_6;
 /// An append can name the queue that must read it, and a queue keeps its default topic.
 pub const ENQUEUE: u32 = V0_6;
+
+/// The level of version 0.7.
+pub const V0_7: u32 = 16;

@@ -34,9 +34,12 @@ impl FeatureLevel {
     /// | 13 | all changes of version 0.4 |
     /// | 14 | all changes of version 0.5 |
     /// | 15 | all changes of version 0.6 |
+    /// | 16 | all changes of version 0.7 |
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
-    pub const CURRENT: Self = Self::V0_6;
+    pub const CURRENT: Self = Self::V0_7;
+    /// Introduced all changes of version 0.7.
+    pub const V0_7: Self = Self(16);
     /// Introduced all changes of version 0.6.
     pub const V0_6: Self = Self(15);
     /// Introduced all changes of version 0.5.
