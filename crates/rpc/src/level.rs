@@ -80,3 +80,5 @@ pub const ENQUEUE: u32 = V0_6;
 
 /// The level of version 0.7.
 pub const V0_7: u32 = 16;
+/// Waits for a frontend do not count against the timeout of a transaction.
+pub const TRANSACTION_WAITS: u32 = V0_7;

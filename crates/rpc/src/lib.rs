@@ -48,6 +48,7 @@ mod table;
 mod token;
 mod topic;
 mod topic_config;
+mod transaction;
 pub mod user;
 mod wakeup;
 
@@ -152,6 +153,9 @@ pub use self::topic_config::table_types::{ColumnType, TABLE_TYPES_BYTES_MAX, Tab
 pub use self::topic_config::{
     CLEANUP_POLICY, DELETION_PROTECTION, KAFKA_NOTES, REPLICATION_FACTOR, REPLICATION_FACTOR_MAX,
     TABLE_MODE_CDC, TIMESTAMP_LIMIT_SET, TablePartitioning, TopicConfig,
+};
+pub use self::transaction::{
+    EXTENDED_TRANSACTIONS_MAX, ExtendTransactions, REPORTED_WAITS_MAX, TransactionWaits, TransactionsExtended,
 };
 pub use self::user::{AlterUsers, RecordLogin};
 pub use self::wakeup::{ListWakeups, PutWakeup, WakeupList, check_wakeup};

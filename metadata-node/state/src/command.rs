@@ -507,4 +507,8 @@ commands! {
         /// Ignored unless its number is higher than that of the current one.
         fence: Fence,
     } -> FenceSet, level(14), internal;
+
+    /// Postpones the timeouts of transactions whose producers have waited for a frontend.
+    ExtendTransactions(ExtendTransactions { transactions })
+        -> TransactionsExtended(rpc::TransactionsExtended), level(16), rpc;
 }

@@ -63,6 +63,8 @@ pub enum DeliberateBug {
     CompactPastStable,
     /// Transactions never time out.
     ForgetDeadline,
+    /// Waits for a frontend count against the timeout of a transaction.
+    CountWaits,
     /// The commit feed does not report the end of a transaction.
     NoNoticeAtCommit,
     /// A message is due again half-way through its lease.

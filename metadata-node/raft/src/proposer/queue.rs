@@ -130,6 +130,10 @@ pub(super) fn estimated_bytes(command: &Command) -> usize {
         Command::RedriveMessages(redrive) => 512 + redrive.ranges.len() * 96,
         Command::ClaimMessages(claim) => 512 + claim.ranges.len() * 96,
         Command::AddToTransaction(add) => 1_024 + add.partitions.len() * 64,
+        Command::ExtendTransactions(extend) => {
+            let transactions = extend.transactions.iter();
+            transactions.map(|waits| 32 + waits.id.as_str().len() + waits.ages_millis.len() * 24).sum()
+        }
         Command::CommitOffsets(commit) => {
             512 + commit.offsets.iter().map(|offset| 96 + offset.metadata.len()).sum::<usize>()
         }

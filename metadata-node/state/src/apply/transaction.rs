@@ -7,6 +7,7 @@
 //! Design: `docs/dev/design/transactions.md`.
 
 mod end;
+mod extend;
 mod unit;
 
 use std::collections::BTreeSet;
@@ -96,7 +97,16 @@ impl Registration {
     ) -> Self {
         let OpenTransactionalProducer { pair: previous, attempt, timeout_millis, .. } = *request;
         let state = TransactionState::Empty;
-        Self { pair, previous, attempt, timeout_millis, last_used: at.time, number, state }
+        Self {
+            pair,
+            previous,
+            attempt,
+            timeout_millis,
+            extension_millis: 0,
+            last_used: at.time,
+            number,
+            state,
+        }
     }
 }
 

@@ -43,6 +43,7 @@ fields! {
     TableVersion { number, file }
     TakeDeadLetters { lease, max_messages, max_bytes }
     TopicRef { name, id }
+    TransactionWaits { id, ages_millis }
     UnitCommit { slices, routing, producer, idempotency, batch, conditions, group, transaction, settlement, token, scheduled, audit, copy, once, originals, lost, queue }
     UnitExtension { segment, unit, transaction, settlement }
     UnitSettlement { queue, acknowledged }

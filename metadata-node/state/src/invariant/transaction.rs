@@ -7,7 +7,7 @@ use carnax_core::limits;
 
 use super::{partitions, violated};
 use crate::State;
-use crate::producer::transaction::Part;
+use crate::producer::transaction::{Part, Registration};
 
 /// Returns the violated invariants of all transactions.
 pub(super) fn check(state: &State) -> Vec<String> {
@@ -18,6 +18,7 @@ pub(super) fn check(state: &State) -> Vec<String> {
         open_ranges_belong_to_their_transactions,
         open_ranges_have_whole_slices,
         pending_offsets_have_room,
+        only_waits_extend_transactions,
     );
     violated.into_iter().map(str::to_owned).collect()
 }
@@ -78,5 +79,17 @@ fn pending_offsets_have_room(state: &State) -> bool {
             state.transactions.parts.contains(offset.producer, &Part::Group(offset.group.clone()))
                 && groups.by_name.contains_key(&offset.group)
                 && state.may_include(offset.on)
+        })
+}
+
+/// Waits are cut at the start of their transaction and removed at its end. A producer that stops is therefore aborted at most its
+/// timeout later.
+fn only_waits_extend_transactions(state: &State) -> bool {
+    let table = &state.transactions;
+    let is_extended = |(_, known): &(_, &Registration)| known.extension_millis > 0;
+    let mut extended = table.ids_from(Bound::Unbounded).filter(is_extended);
+    extended.all(|(_, known)| table.waits.contains_key(&known.pair.producer))
+        && table.waits.iter().all(|(producer, waits)| {
+            table.of_producer(*producer).is_some_and(|(_, known)| known.may_have(waits, state.log_time))
         })
 }

@@ -14,6 +14,7 @@
 //! Design: `docs/dev/design/transactions.md`.
 
 mod parts;
+mod waits;
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -27,6 +28,7 @@ use carnax_rpc::{ProducerPair, TransactionNumber, TransactionState, TransactionS
 use imbl::{OrdMap, OrdSet};
 
 pub(crate) use parts::{Part, Parts};
+pub(crate) use waits::Waits;
 
 use crate::budget::Budget;
 
@@ -40,6 +42,8 @@ pub(crate) struct Registration {
     /// The random number of the request that started the producer.
     pub(crate) attempt: u64,
     pub(crate) timeout_millis: u64,
+    /// How much later the open transaction times out, because of its [`Waits`].
+    pub(crate) extension_millis: u64,
     /// Log time at which the producer started, or a transaction last began or ended.
     pub(crate) last_used: Timestamp,
     pub(crate) number: TransactionNumber,
@@ -60,6 +64,13 @@ impl Registration {
         (!self.is_open() || self.previous.is_none()) && self.pair.producer <= last_id && self.pair.epoch >= 0
     }
 
+    /// Whether the waits belong to its open transaction, and justify its extension.
+    pub(crate) fn may_have(&self, waits: &Waits, now: Timestamp) -> bool {
+        self.is_open()
+            && waits.is_valid(self.last_used, now)
+            && Duration::from_millis(self.extension_millis) <= waits.total()
+    }
+
     /// How long it is kept after its last use, if idle ids are kept for `window`.
     pub(crate) fn lifetime(&self, window: Duration) -> Duration {
         if self.is_open() { Duration::MAX } else { window }
@@ -67,7 +78,8 @@ impl Registration {
 
     /// When the open transaction times out.
     pub(crate) fn deadline(&self) -> Timestamp {
-        self.last_used.saturating_add(Duration::from_millis(self.timeout_millis))
+        let millis = self.timeout_millis.saturating_add(self.extension_millis);
+        self.last_used.saturating_add(Duration::from_millis(millis))
     }
 }
 
@@ -79,6 +91,8 @@ pub(crate) struct Transactions {
     by_id: OrdMap<TransactionalId, Registration>,
     indexes: Indexes,
     pub(crate) parts: Parts,
+    /// The waits of the open transactions that have any.
+    pub(crate) waits: OrdMap<KafkaProducerId, Waits>,
     /// Number of offsets that aborts have ever turned into holes.
     pub(crate) aborted_offsets: u64,
     /// The ids that the current command has changed.

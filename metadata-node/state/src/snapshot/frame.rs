@@ -30,7 +30,7 @@ use super::registry::{SchemaRow, SubjectRow, VersionRow};
 use super::remembered::{KeyRow, OnceRow, ProducerRow};
 use super::table::TableRow;
 use super::token::{ConfiguredRow, OwnerRow, PrincipalRow, TokenRow};
-use super::transaction::{OpenRangeRow, PartRow, PendingOffsetRow, TransactionRow};
+use super::transaction::{OpenRangeRow, PartRow, PendingOffsetRow, TransactionRow, WaitsRow};
 use super::usage::{self, UsageRow};
 use super::wakeup::WakeupRow;
 use crate::cluster::fence::Fence;
@@ -145,6 +145,7 @@ pub(super) enum Frame {
     IdleTransactionalIds(usize),
     Owners(Vec<OwnerRow>),
     Mirrors(Vec<MirrorRow>),
+    TransactionWaits(Vec<WaitsRow>),
     End(End),
 }
 

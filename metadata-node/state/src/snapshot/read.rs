@@ -294,6 +294,7 @@ impl StateReader {
             Frame::TransactionParts(rows) => self.add_rows(rows, transaction::add_part),
             Frame::OpenRanges(rows) => self.add_rows(rows, transaction::add_range),
             Frame::PendingOffsets(rows) => self.add_rows(rows, transaction::add_offset),
+            Frame::TransactionWaits(rows) => self.add_rows(rows, transaction::add_waits),
             Frame::AbortedOffsets(offsets) => {
                 self.state.transactions.aborted_offsets = offsets;
                 Ok(())

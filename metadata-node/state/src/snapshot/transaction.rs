@@ -14,7 +14,7 @@ use super::check::{Checked, require};
 use crate::State;
 use crate::budget::Budget;
 use crate::group::PendingOffset;
-use crate::producer::transaction::{Part, Registration};
+use crate::producer::transaction::{Part, Registration, Waits};
 
 /// Id, pair, previous pair, attempt, timeout in milliseconds, last use, number and state of the latest transaction.
 pub(super) type TransactionRow =
@@ -31,10 +31,13 @@ pub(super) type OpenRangeRow = (KafkaProducerId, TopicId, u32, Offset, Offset);
 /// Producer, group, topic, partition, offset, metadata. Those of one group and partition are in the order of staging.
 pub(super) type PendingOffsetRow = (KafkaProducerId, GroupName, TopicId, u32, Offset, String);
 
+/// Producer, the extension of its timeout in milliseconds, waits.
+pub(super) type WaitsRow = (KafkaProducerId, u64, Waits);
+
 pub(super) fn rows(state: &State) -> impl Iterator<Item = TransactionRow> {
     let row = |pair: ProducerPair| (pair.producer, pair.epoch);
     state.transactions.ids_from(Bound::Unbounded).map(move |(id, known)| {
-        let Registration { pair, previous, attempt, timeout_millis, last_used, number, state } = *known;
+        let Registration { pair, previous, attempt, timeout_millis, last_used, number, state, .. } = *known;
         (id.clone(), row(pair), previous.map(row), attempt, timeout_millis, last_used, number, state)
     })
 }
@@ -54,6 +57,13 @@ pub(super) fn offset_rows(state: &State) -> impl Iterator<Item = PendingOffsetRo
     })
 }
 
+pub(super) fn waits_rows(state: &State) -> impl Iterator<Item = WaitsRow> {
+    state.transactions.waits.iter().map(|(producer, waits)| {
+        let known = state.transactions.of_producer(*producer);
+        (*producer, known.map_or(0, |(_, known)| known.extension_millis), waits.clone())
+    })
+}
+
 pub(super) fn add(state: &mut State, row: TransactionRow) -> Checked {
     let (id, pair, previous, attempt, timeout_millis, last_used, number, latest) = row;
     let of_row = |(producer, epoch): PairRow| ProducerPair { producer, epoch };
@@ -61,7 +71,16 @@ pub(super) fn add(state: &mut State, row: TransactionRow) -> Checked {
     let is_new =
         state.transactions.get(&id).is_none() && state.transactions.of_producer(pair.producer).is_none();
     require(is_new, "a transactional id or its producer twice")?;
-    let known = Registration { pair, previous, attempt, timeout_millis, last_used, number, state: latest };
+    let known = Registration {
+        pair,
+        previous,
+        attempt,
+        timeout_millis,
+        extension_millis: 0,
+        last_used,
+        number,
+        state: latest,
+    };
     let window = state.settings.typed.transactional_id_window;
     require(
         known.is_valid(state.kafka_producers.last_id()) && state.may_keep(last_used, known.lifetime(window)),
@@ -113,6 +132,16 @@ pub(super) fn add_offset(state: &mut State, row: PendingOffsetRow) -> Checked {
     pending.add(PendingOffset { producer, group, on, offset, metadata });
     let fits = pending.count(producer) <= limits::TRANSACTION_OFFSETS_MAX;
     require(fits && pending.len() <= limits::PENDING_OFFSETS_MAX, "too many pending offsets")
+}
+
+pub(super) fn add_waits(state: &mut State, (producer, extension_millis, waits): WaitsRow) -> Checked {
+    let (id, known) = state.transactions.of_producer(producer).ok_or("waits without a transaction")?;
+    let (id, known) = (id.clone(), Registration { extension_millis, ..*known });
+    require(known.may_have(&waits, state.log_time), "invalid waits of a transaction")?;
+    require(state.transactions.waits.insert(producer, waits).is_none(), "waits of a transaction twice")?;
+    state.transactions.put(&id, known);
+    state.transactions.changed.clear();
+    Ok(())
 }
 
 /// Below feature level 13, the idle ids follow from log time.

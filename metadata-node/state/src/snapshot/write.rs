@@ -236,6 +236,7 @@ fn write_transactions(state: &State, frames: &mut Frames<'_>) -> io::Result<()> 
     frames.put_rows(state.transactions.parts.all().cloned(), Frame::TransactionParts)?;
     frames.put_rows(transaction::range_rows(state), Frame::OpenRanges)?;
     frames.put_rows(transaction::offset_rows(state), Frame::PendingOffsets)?;
+    frames.put_rows(transaction::waits_rows(state), Frame::TransactionWaits)?;
     match state.transactions.aborted_offsets {
         0 => Ok(()),
         offsets => frames.put(&Frame::AbortedOffsets(offsets)),

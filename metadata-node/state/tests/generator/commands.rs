@@ -79,6 +79,7 @@ generators! {
     EndTransaction: transactions::end, Transactions, 14;
     AbortTransaction: transactions::abort, Transactions, 3;
     ExpireTransactions: transactions::expire, Transactions, 8;
+    ExtendTransactions: transactions::extend, Transactions, 4;
 
     JoinGroup: groups::join, Groups, 16;
     ConfirmAssignment: groups::confirm, Groups, 8;

@@ -90,6 +90,7 @@ fn has_effect(reply: &Reply) -> bool {
         Reply::MessagesChanged { changed, .. } => changed.results.iter().any(|result| result.changed),
         Reply::GroupLeft(reply) => reply.was_member,
         Reply::TransactionAborted(reply) => reply.aborted,
+        Reply::TransactionsExtended(reply) => reply.count > 0,
         Reply::MirrorChanged(reply) => reply.refused.is_empty(),
         Reply::MessagesClaimed(changed) | Reply::MessagesRedriven { redriven: changed, .. } => !changed.ranges.is_empty(),
         Reply::Retained { moved: count } | Reply::MembersExpired { count } | Reply::ReleasesExpired { count } => *count > 0,

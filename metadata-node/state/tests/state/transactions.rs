@@ -9,6 +9,7 @@ mod offsets;
 mod promotion;
 mod ranges;
 mod readers;
+pub(crate) mod waits;
 mod wide_rounds;
 
 use std::collections::BTreeMap;

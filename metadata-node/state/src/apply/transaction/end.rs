@@ -118,7 +118,8 @@ impl State {
         raises_epoch: bool,
     ) -> TransactionEnded {
         let released = self.close_transaction(at, known.pair.producer, commit);
-        let mut ended = Registration { state: outcome(commit), last_used: at.time, ..known };
+        let mut ended =
+            Registration { state: outcome(commit), extension_millis: 0, last_used: at.time, ..known };
         if raises_epoch {
             ended.previous = Some(known.pair);
             ended.pair = self.next_pair(at, known.pair);
@@ -163,6 +164,7 @@ impl State {
             released.push(PartitionNotice { topic, partition, high_watermark: found.end });
         }
         self.discard_slices(dropped);
+        self.transactions.waits.remove(&producer);
         if commit {
             self.groups.commit_pending(&self.topics, at, producer);
         } else {

@@ -2,8 +2,9 @@
 
 use carnax_metadata_state::{Command, answer};
 use carnax_rpc::{
-    AbortTransaction, AddToTransaction, EndTransaction, ListTransactions, OpenTransactionalProducer,
-    StageOffsets, StagedOffset, TransactionState, TransactionSummary,
+    AbortTransaction, AddToTransaction, EndTransaction, ExtendTransactions, ListTransactions,
+    OpenTransactionalProducer, StageOffsets, StagedOffset, TransactionState, TransactionSummary,
+    TransactionWaits,
 };
 
 use crate::draw::Draw;
@@ -61,4 +62,14 @@ pub(crate) fn abort(draw: &Draw) -> Option<Command> {
 
 pub(crate) fn expire(draw: &Draw) -> Option<Command> {
     answer::has_overdue_transaction(draw.state, draw.now).then_some(Command::ExpireTransactions)
+}
+
+pub(crate) fn extend(draw: &Draw) -> Option<Command> {
+    let wait = |_| {
+        let ended = draw.one_of(&[0, 0, 40, 700, 90_000]);
+        ended..draw.one_of(&[0, 20, 900, 5_000, u64::MAX])
+    };
+    let ages_millis = (0..draw.within(0..=3)).map(wait).collect();
+    let transactions = vec![TransactionWaits { id: mostly_open(draw)?.id, ages_millis }];
+    Some(Command::ExtendTransactions(ExtendTransactions { transactions }))
 }

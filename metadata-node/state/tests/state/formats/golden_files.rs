@@ -185,6 +185,12 @@ fn later_examples() -> Vec<Example> {
             interruptions::golden().1,
             &["includes_restore", "last_kafka_producer_at_rename", "kafka_batches"],
         ),
+        example(
+            "-transaction-waits",
+            transactions::waits::golden().0,
+            transactions::waits::golden().1,
+            &["transaction_waits"],
+        ),
         example("-mirrors", mirrors::golden().0, mirrors::golden().1, &["mirrors"]),
         example(
             "-mirror-gaps",

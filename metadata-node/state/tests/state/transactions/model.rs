@@ -7,7 +7,7 @@ mod check;
 mod clients;
 mod workers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use carnax_core::id::TopicPartition;
@@ -27,6 +27,8 @@ const CLIENTS: usize = 3;
 /// Partitions 0 and 1 belong to the topic `t`; this one is the only partition of the topic `k`, with key compaction.
 const COMPACTED: usize = 2;
 const RETENTION: i64 = 400_000;
+/// All times are multiples of it, in milliseconds.
+const TICK: i64 = 200;
 
 struct Model {
     fixture: Fixture,
@@ -67,6 +69,8 @@ struct Client {
     is_v2: bool,
     /// When its open transaction began.
     opened: Option<i64>,
+    /// The starts of the ticks in which that transaction has waited.
+    waited: BTreeSet<i64>,
 }
 
 /// The topic name and the id of a partition of the model.
@@ -81,6 +85,9 @@ impl Model {
     fn new(seed: u64) -> Self {
         let mut fixture =
             Fixture::with_config(&[("append.durability", "quorum"), ("retention.ms", "400000")]);
+        if seed % 2 == 1 {
+            fixture.raise_to_level_16();
+        }
         let settings = [
             ("merge.slices", Some(["2", "4", "1000"][usize::try_from(seed % 3).unwrap()])),
             ("page.slices", Some("2")),
@@ -100,6 +107,7 @@ impl Model {
             producer: fixture.start(&number.to_string()),
             is_v2: number == 0,
             opened: None,
+            waited: BTreeSet::new(),
         };
         let clients = (0..CLIENTS).map(client).collect();
         Self {
@@ -160,6 +168,7 @@ impl Model {
                 let wait = [600, 600, 3_000, 3_000, TIMEOUT, RETENTION / 2][self.below(6)];
                 self.fixture.cluster.now += wait;
                 self.fixture.renew_session();
+                self.report_waits(client);
             }
         }
     }
@@ -221,6 +230,6 @@ fn run(seeds: Range<u64>) {
     }
     eprintln!("{events:#?}");
     if seeds.end - seeds.start >= 60 {
-        assert!(events.len() == 12 && events.values().all(|count| *count > 0), "{events:#?}");
+        assert!(events.len() == 13 && events.values().all(|count| *count > 0), "{events:#?}");
     }
 }

@@ -1,12 +1,14 @@
 //! The steps of producers, and everything else that ends their transactions.
 
+use std::iter::once;
+
 use carnax_core::error_code::ErrorCode;
 use carnax_core::object_key::SegmentKey;
-use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::MergePlanner;
+use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_rpc::{SegmentCommit, SegmentOutcome, UnitOutcome};
 
-use super::{CLIENTS, COMPACTED, Fate, Model, place};
+use super::{CLIENTS, COMPACTED, Fate, Model, TICK, place};
 use crate::bucket::{Record, encode};
 use crate::support::code;
 use crate::transactions::{Batch, TIMEOUT, plain, records};
@@ -119,11 +121,31 @@ impl Model {
         }
     }
 
+    /// Two frontends report waits of a client, which may overlap each other, earlier ones and the start of its transaction.
+    pub(super) fn report_waits(&mut self, number: usize) {
+        if self.fixture.cluster.level < FeatureLevel::V0_7 {
+            return;
+        }
+        let now = self.fixture.cluster.now;
+        for _ in 0..2 {
+            let ended = TICK * i64::try_from(self.below(10)).unwrap();
+            let began = ended + TICK * i64::try_from(self.below(50)).unwrap();
+            self.fixture.report_waits(&number.to_string(), once(ended.unsigned_abs()..began.unsigned_abs()));
+
+            let client = &mut self.clients[number];
+            let ticks = (now - began..now - ended).step_by(usize::try_from(TICK).unwrap());
+            client.waited.extend(ticks.filter(|tick| client.opened.is_some_and(|opened| opened <= *tick)));
+        }
+    }
+
     /// Aborts overdue transactions. Their producers continue with their previous pair.
     pub(super) fn expire(&mut self) {
         let now = self.fixture.cluster.now;
-        let is_overdue =
-            |number: &usize| self.clients[*number].opened.is_some_and(|opened| now - opened >= TIMEOUT);
+        let is_overdue = |number: &usize| {
+            let client = &self.clients[*number];
+            let waited = TICK * i64::try_from(client.waited.len()).unwrap();
+            client.opened.is_some_and(|opened| now - opened - waited >= TIMEOUT)
+        };
         let overdue: Vec<usize> = (0..CLIENTS).filter(is_overdue).collect();
         let mut aborted = self.fixture.expire();
         aborted.sort_unstable();
@@ -135,6 +157,9 @@ impl Model {
             producer.learn(self.fixture.open(&number.to_string(), Some(producer.pair)).unwrap());
             self.close(number, false);
         }
+        let mut starts = self.clients.iter().filter_map(|client| client.opened);
+        let is_saved = starts.any(|opened| now - opened >= TIMEOUT);
+        self.note("a transaction that its waits have saved", is_saved);
     }
 
     pub(super) fn restore(&mut self) {
@@ -152,6 +177,7 @@ impl Model {
     /// Ends the transaction of a client in the model.
     fn close(&mut self, number: usize, commit: bool) {
         self.clients[number].opened = None;
+        self.clients[number].waited.clear();
         for (_, fate) in self.logs.iter_mut().flatten().filter(|(_, fate)| *fate == Fate::Open(number)) {
             *fate = if commit { Fate::Committed } else { Fate::Aborted };
         }
