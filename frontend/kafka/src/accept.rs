@@ -9,7 +9,7 @@ use carnax_platform::timeout_stream::TimeoutStream;
 use carnax_rpc::level;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::client::log::CLOSED;
 use super::connection;
@@ -28,6 +28,9 @@ pub fn serve(
     Box::pin(async move {
         let server = Arc::new(server);
         let connections = TaskTracker::new();
+        let (producers, services) = (server.waiting_producers.clone(), Arc::clone(&server.services));
+        let _reporting =
+            AbortOnDropHandle::new(tokio::spawn(async move { producers.run(&services.client).await }));
         let Shutdown { leaving, closing, abort } = &server.shutdown;
         let announcing = async {
             let until_left = async {

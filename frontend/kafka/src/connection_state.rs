@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use carnax_core::name::TransactionalId;
 use carnax_frontend_log::append::failed_batches::FailedBatches;
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +34,8 @@ pub(crate) struct ConnectionState {
     pub(crate) failed_submissions: Arc<FailedBatches>,
     pub(crate) recreated_topics: RecreatedTopics,
     pub(crate) transaction_numbers: TransactionNumbers,
+    /// The id of the first transactional append. Appends that wait to be read are taken to have it too.
+    pub(crate) transactional_id: OnceLock<TransactionalId>,
 }
 
 impl ConnectionState {
@@ -51,6 +54,7 @@ impl ConnectionState {
             failed_submissions: Arc::default(),
             recreated_topics: RecreatedTopics::default(),
             transaction_numbers: TransactionNumbers::default(),
+            transactional_id: OnceLock::new(),
         }
     }
 

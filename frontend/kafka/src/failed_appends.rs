@@ -72,7 +72,7 @@ pub(crate) fn awaits_retry(error: KafkaError) -> bool {
     )
 }
 
-fn is_temporary(error: KafkaError) -> bool {
+pub(crate) fn is_temporary(error: KafkaError) -> bool {
     matches!(
         error,
         KafkaError::RequestTimedOut | KafkaError::NotEnoughReplicas | KafkaError::NotLeaderOrFollower

@@ -86,12 +86,16 @@ pub(crate) async fn read_frame(
     if length > bytes_max {
         return Err(invalid(format!("{} too large: {length} bytes, limit {bytes_max}", name(start))));
     }
-    if is_append {
-        state.append_throttle.wait(&server.services.accept.context.quotas).await;
-    }
     let is_counted = is_append || length > UNCOUNTED_BYTES_MAX;
     let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
-    let memory = Arc::clone(memory).acquire_many_owned(permits).await.map_err(io::Error::other)?;
+    let admission = async {
+        if is_append {
+            state.append_throttle.wait(&server.services.accept.context.quotas).await;
+        }
+        Arc::clone(memory).acquire_many_owned(permits).await.map_err(io::Error::other)
+    };
+    let producer = state.transactional_id.get().filter(|_| is_append);
+    let memory = server.waiting_producers.hold_back(producer, admission).await?;
     let mut rest = vec![0; length - start.map_or(0, |_| REQUEST_BYTES_MIN)];
     receive(server, stream, start, &mut rest).await?;
     Ok(Some(Frame { start, rest: rest.into(), memory }))

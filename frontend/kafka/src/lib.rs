@@ -43,6 +43,7 @@ mod server;
 mod session;
 mod throttle;
 mod transaction_numbers;
+mod transaction_waits;
 
 pub use accept::serve;
 pub use broker::{AdvertisedAddress, InvalidAddress};

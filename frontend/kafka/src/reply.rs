@@ -9,6 +9,7 @@ use carnax_kafka::{ApiKey, frame};
 use futures::future::BoxFuture;
 
 use super::memory::Reservation;
+use super::transaction_waits::UnansweredRequest;
 
 /// What a client gets for a request.
 pub(crate) enum Reply {
@@ -28,6 +29,8 @@ pub(crate) struct EncodedResponse {
     pub(crate) budget_wait: Duration,
     records: Option<MemoryPermit>,
     _rest: Option<Reservation>,
+    /// Its producer waits until the response is sent.
+    _request: Option<UnansweredRequest>,
 }
 
 /// What a response needs from its request.
@@ -47,7 +50,7 @@ impl Envelope {
 
 impl EncodedResponse {
     pub(crate) fn new(parts: Vec<Bytes>) -> Self {
-        Self { parts, budget_wait: Duration::ZERO, records: None, _rest: None }
+        Self { parts, budget_wait: Duration::ZERO, records: None, _rest: None, _request: None }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -56,6 +59,10 @@ impl EncodedResponse {
 
     pub(crate) fn with_budget_wait(self, budget_wait: Duration) -> Self {
         Self { budget_wait, ..self }
+    }
+
+    pub(crate) fn answering(self, request: Option<UnansweredRequest>) -> Self {
+        Self { _request: request, ..self }
     }
 
     /// Adds the memory of fetched records, and releases what the response does not need of it.

@@ -18,6 +18,7 @@ use super::cluster::{Cluster, Known};
 use super::engines::Engines;
 use super::hand_over::HandOver;
 use super::memory::HandlingMemory;
+use super::transaction_waits::WaitingProducers;
 
 /// Memory for requests that contain no records.
 const REQUEST_MEMORY_BYTES: usize = 64 * 1024 * 1024;
@@ -35,6 +36,7 @@ pub struct KafkaServer {
     pub(crate) handling_memory: Arc<HandlingMemory>,
     /// One permit for each partition that share sessions can add.
     pub(crate) share_partitions: Arc<Semaphore>,
+    pub(crate) waiting_producers: WaitingProducers,
     pub(crate) client_log: ClientLog,
     /// Refusals at a limit of the cluster, by the name of the API.
     limit_log: LogRate<String>,
@@ -90,6 +92,7 @@ impl KafkaServer {
             request_memory,
             handling_memory,
             share_partitions: Arc::new(Semaphore::new(share_partitions.unwrap_or(Semaphore::MAX_PERMITS))),
+            waiting_producers: WaitingProducers::default(),
             client_log: ClientLog::default(),
             limit_log: LogRate::default(),
             cluster: Cluster::default(),
@@ -108,6 +111,7 @@ impl KafkaServer {
             request_memory: Arc::clone(&self.request_memory),
             handling_memory: Arc::clone(&self.handling_memory),
             share_partitions: Arc::clone(&self.share_partitions),
+            waiting_producers: self.waiting_producers.clone(),
             client_log: ClientLog::default(),
             limit_log: LogRate::default(),
             cluster: Cluster::default(),

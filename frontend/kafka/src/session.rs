@@ -294,6 +294,11 @@ impl Session {
         received: OwnedSemaphorePermit,
         reservation: Reservation,
     ) -> Reply {
+        let mut unanswered = self.server.waiting_producers.receive_append(caller, &request);
+        if let Some(unanswered) = &unanswered {
+            self.state.transactional_id.get_or_init(|| unanswered.id.clone());
+        }
+
         let expects_response = request.acks != 0;
         let sender = produce::Sender {
             connection: Arc::clone(&self.state),
@@ -324,10 +329,17 @@ impl Session {
             let (mut response, budget_wait) = produced.await;
             let budget_wait = if is_librdkafka { Duration::ZERO } else { budget_wait };
             state.failed_appends.hide_gaps(&mut response);
+            if let Some(request) = &mut unanswered {
+                request.note_delay(&response, throttle_time_ms);
+            }
             let response = Throttled { response, throttle_time_ms };
             match expects_response {
                 true => Ok(Some(
-                    envelope.reply(&response).with_reservation(reservation).with_budget_wait(budget_wait),
+                    envelope
+                        .reply(&response)
+                        .with_reservation(reservation)
+                        .with_budget_wait(budget_wait)
+                        .answering(unanswered),
                 )),
                 false => produce::reason_to_close(&response.response).map_or(Ok(None), Err),
             }

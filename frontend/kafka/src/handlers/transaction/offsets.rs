@@ -34,6 +34,7 @@ impl ProducerRequest<'_> {
             Ok(found) => found,
             Err(error) => return TxnOffsetCommitResponse { topics: all_refused(topics, error) },
         };
+        let _request = self.server.waiting_producers.receive(&command.id, None);
         let (mut checked, mut error) = self.stage(&command, &topics).await;
         if let (Some(KafkaError::UnknownMemberId), Some((member, _)), Some(other)) =
             (error, &mut command.member, other)
@@ -51,6 +52,7 @@ impl ProducerRequest<'_> {
 
     async fn try_to_add_group(self, request: &AddOffsetsToTxnRequest) -> Result<(), KafkaError> {
         let (id, pair) = self.producer(&request.producer).await?;
+        let _request = self.server.waiting_producers.receive(&id, None);
         let group = Some(check_group(self.server, self.caller, Operation::Read, &request.group_id).await?);
         let command = AddToTransaction { id: id.clone(), pair, partitions: Vec::new(), group };
         self.numbers.learn(self.command(command).await?);
