@@ -6,25 +6,23 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from commands import CommandLine, Failure, Json, step
+from commands import CommandLine, Failure, step
 from target import Target
 
 REPORT_SECONDS = 30
-SILENCE_MILLIS = 5000
 
 
-def wait_for_cluster(carnax: CommandLine, target: Target, all_voters: bool = False) -> None:
-    """A new cluster refuses appends until all its voters have joined. With `all_voters`, each must also respond."""
+def wait_for_cluster(carnax: CommandLine, target: Target) -> None:
+    """A new cluster refuses appends until all its voters have joined."""
     started = reported = time.monotonic()
     while True:
         target.check_processes()
         try:
             metadata = carnax.json("cluster", "status", "--timeout=10")[0]["metadata"]
             voters = sum(node["role"] == "voter" for node in metadata["nodes"])
-            silent = silent_voters(metadata) if all_voters else []
-            if not silent and metadata.get("leader") is not None and voters >= metadata["voters_wanted"] > 0:
+            if metadata.get("leader") is not None and voters >= metadata["voters_wanted"] > 0:
                 return
-            reason = f"no response from {', '.join(silent)}" if silent else f"the cluster is forming, with {voters} voters"
+            reason = f"the cluster is forming, with {voters} voters"
         except Failure as failure:
             reason = str(failure).splitlines()[-1]
         now = time.monotonic()
@@ -34,14 +32,6 @@ def wait_for_cluster(carnax: CommandLine, target: Target, all_voters: bool = Fal
             step(f"  after {now - started:.0f} s: {reason}")
             reported = now
         time.sleep(1)
-
-
-def silent_voters(metadata: Json) -> list[str]:
-    """Only the leader knows them."""
-    if metadata.get("leader") != metadata["answered_by"]:
-        return []
-    heard = {node["address"]: node.get("last_heard_millis") for node in metadata["nodes"] if node["role"] == "voter"}
-    return [address for address, millis in heard.items() if millis is None or millis > SILENCE_MILLIS]
 
 
 def append_and_read(carnax: CommandLine) -> None:

@@ -191,7 +191,7 @@ class OnAws(Target):
             # This also completes a replacement that was interrupted.
             self.apply_plan(self.terraform.plan(upgrade.ONLY_NODES), plan)
             upgrade.start_stopped_nodes(self.instances(), self.aws)
-            upgrade.replace_nodes(nodes, self.command_line(programs, outputs), self)
+            upgrade.replace_nodes(nodes, outputs["metadata_addresses"], self.command_line(programs, outputs), self)
         step("applying the Terraform modules")
         if needs_permission := upgrade.replaces_public_permission(plan):
             # Terraform cannot show a plan that omits instances in the format of an older provider.

@@ -14,7 +14,6 @@ import zipfile
 from pathlib import Path
 from unittest import mock
 
-import checks
 import declarations
 import manifest
 import packages
@@ -213,7 +212,6 @@ class Deploy(unittest.TestCase):
         carnax, programs = self.start_server(), Programs(PROGRAMS, "any")
         upgrade.check_level(carnax, programs)
         [status] = carnax.json("cluster", "status")
-        self.assertEqual(checks.silent_voters(status["metadata"]), [])
         status["metadata"]["feature_level"] += 1
         with self.assertRaisesRegex(Failure, "programs too old"):
             upgrade.check_level(mock.Mock(program=carnax.program, json=lambda *_: [status]), programs)

@@ -1,8 +1,8 @@
 """The steps of docs/operate/upgrades.md: the metadata nodes come before the functions, and the user raises the feature level."""
 
+import contextlib
 import os
 
-import checks
 from commands import INFRA, Aws, CommandLine, Failure, Json, need, run, step
 from plan import Plan
 from programs import Programs
@@ -11,6 +11,7 @@ from target import Target
 
 ONLY_NODES = "-target=module.metadata_cluster"
 ONLY_PUBLIC_PERMISSION = "-target=module.frontend_lambda.aws_lambda_permission.invoke_through_url"
+HEARD_MILLIS_MAX = 2000
 
 
 def check_level(carnax: CommandLine, programs: Programs) -> None:
@@ -46,21 +47,42 @@ def nodes_to_replace(plan: Plan, carnax: CommandLine) -> list[str]:
     if nodes:
         need("jq", "install it to replace the outdated metadata nodes")
         try:
-            carnax.json("cluster", "status")
+            # The status gives up before a function says that it reaches no node.
+            carnax.text("cluster", "settings", "--timeout=20")
         except Failure as failure:
-            raise Failure(f"cannot replace metadata nodes without the status of the cluster: repair it with --keep-nodes first\n{failure}") from None
+            if "no_quorum" not in str(failure):
+                problem = "cannot replace metadata nodes without the status of the cluster: repair the functions with --keep-nodes first"
+                raise Failure(f"{problem}\n{failure}") from None
+            step("warning: the functions reach no metadata leader. Unless one appears, the nodes are replaced without a check of their majority.")
         step(f"The outdated metadata nodes {', '.join(nodes)} will be replaced first, one at a time. They keep their volumes.")
     return nodes
 
 
-def replace_nodes(nodes: list[str], carnax: CommandLine, target: Target) -> None:
+def replace_nodes(nodes: list[str], addresses: list[str], carnax: CommandLine, target: Target) -> None:
+    """Broken nodes come first: the script refuses to stop a working one until they are repaired."""
     environment = {name: value for name, value in target.terraform.environment.items() if not name.startswith("CARNAX_")}
     environment |= {"CARNAX_ENDPOINT": carnax.endpoint, "PATH": f"{carnax.program.parent}:{os.environ['PATH']}"}
-    checks.wait_for_cluster(carnax, target, all_voters=True)
-    for node in nodes:
+    # The instance of an interrupted replacement may still be starting.
+    environment["CARNAX_REPLACE_WAIT"] = str(target.start_seconds)
+
+    remaining = {node: addresses[int(node) - 1] for node in nodes}
+    while remaining:
+        working = set()
+        # The script decides what a missing status means.
+        with contextlib.suppress(Failure):
+            working = working_voters(carnax.json("cluster", "status")[0]["metadata"])
+        node = next((node for node, address in remaining.items() if address not in working), next(iter(remaining)))
+        del remaining[node]
         step(f"replacing metadata node {node}")
         script = INFRA / "scripts/replace-metadata-node.sh"
         run(script, node, ONLY_NODES, "-compact-warnings", environment=environment, folder=target.terraform.root, shown=True)
+
+
+def working_voters(metadata: Json) -> set[str]:
+    """Their addresses, with the limit of voters.jq."""
+    voters = [node for node in metadata["nodes"] if node["role"] == "voter"]
+    heard = [node for node in voters if node.get("last_heard_millis") is not None and node["last_heard_millis"] <= HEARD_MILLIS_MAX]
+    return {node["address"] for node in voters if node in heard or node["node"] == metadata.get("leader")}
 
 
 def replaces_public_permission(plan: Plan) -> bool:

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Replaces the instance of one metadata node, to give it a new image, version, instance type or settings. The node keeps its
-# volume and its DNS name. To update the cluster, run the script for nodes 1, 2 and 3 in turn. It starts, and succeeds,
-# only if every voter is reachable and up to date.
+# Replaces the instance of one metadata node, to repair it or to give it a new image, version, instance type or settings. The node
+# keeps its volume and its DNS name. To update the cluster, run the script for each node in turn, broken ones first. It refuses to
+# stop a node that the majority of the voters needs.
 #
 #   replace-metadata-node.sh NODE [TERRAFORM_PLAN_ARGUMENT…]
 #
@@ -9,68 +9,98 @@
 # `terraform plan` (-var-file=…). It needs `terraform`, `jq` and `carnax`, and in CARNAX_ENDPOINT a single frontend that does
 # not run on this node (docs/operate/deployment.md). A failed run can be repeated.
 #
+#   CARNAX_REPLACE_WAIT       time limit in seconds for the other nodes to be up to date before the replacement (default: 60)
 #   CARNAX_REPLACE_DEADLINE   time limit in seconds for the node to be up to date again (default: 1200)
 set -euo pipefail
 
 if [[ $# -lt 1 || ! $1 =~ ^[123]$ ]]; then
-  sed -n '2,12s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
+  sed -n '2,13s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
   exit 2
 fi
 node=$1
 shift
+scripts=$(dirname "${BASH_SOURCE[0]}")
+wait_seconds=${CARNAX_REPLACE_WAIT:-60}
 deadline=${CARNAX_REPLACE_DEADLINE:-1200}
-# The maximum time since the last response of a voter to the leader.
-heard_millis_max=2000
+# After this time without a leader, the cluster is down rather than in an election.
+down_seconds=$((wait_seconds < 60 ? wait_seconds : 60))
+# The time in which a new instance starts its node.
+boot_seconds=$((deadline < 300 ? deadline : 300))
 
 log() { printf '%s %s\n' "$(date -u +%H:%M:%S)" "$*" >&2; }
 fail() { log "failed: $*"; exit 1; }
 
-# Prints the cluster status of the leader, because only the leader knows the progress of the other nodes. If the frontend got the
-# status from another node, leadership is transferred to that node.
-leader_status() {
-  local status responder
+errors=$(mktemp)
+plan=$(mktemp)
+trap 'rm -f "$errors" "$plan"' EXIT
+
+# Sets `state` to `led`, `down` or `unknown`. Only a frontend that works can say that the cluster is down.
+# With `led`, `status` is that of the leader, which alone knows the progress of the other nodes. If the frontend got the status from
+# another node, leadership is transferred to that node.
+read_status() {
+  state=unknown
   for _ in 1 2 3 4 5; do
-    status=$(carnax --output json cluster status) || return 1
-    if jq -e '.metadata | .leader != null and .leader == .answered_by' <<<"$status" >/dev/null; then
-      printf '%s\n' "$status"
-      return 0
+    if ! status=$(carnax --output json cluster status 2>"$errors"); then
+      # That command gives up before a function does.
+      grep -q no_quorum "$errors" || carnax cluster settings --timeout=20 >/dev/null 2>>"$errors" || true
+      if grep -q no_quorum "$errors"; then state=down; fi
+      return
     fi
-    responder=$(jq -r '.metadata.answered_by // empty' <<<"$status")
-    [[ -n $responder ]] || return 1
-    carnax cluster transfer-leader --to "$responder" >&2 || return 1
+    state=$(jq -r '.metadata | if .leader == null then "down" elif .leader == .answered_by then "led" else "unknown" end' <<<"$status")
+    [[ $state == unknown ]] || return 0
+    carnax cluster transfer-leader --to "$(jq -r .metadata.answered_by <<<"$status")" >&2 2>"$errors" || return 0
   done
-  return 1
 }
 
-# Checks that all expected voters are reachable and have the log up to `applied`.
-is_healthy() {
-  local applied=$1
-  jq -e --argjson applied "$applied" --argjson heard "$heard_millis_max" '
-    .metadata as $m | [$m.nodes[] | select(.role == "voter")] as $voters
-    | ($voters | length) >= $m.voters_wanted
-      and ($voters | length) >= 3
-      and all($voters[]; .node == $m.leader
-        or (.last_heard_millis != null and .last_heard_millis <= $heard and .matched != null and .matched >= $applied))
-  ' >/dev/null
+# Prints a result of voters.jq. A voter is up to date if it has the log up to `applied`.
+voters() {
+  jq --arg address "$address" --argjson applied "$applied" -f "$scripts/voters.jq" <<<"$status" | jq -r "$1"
 }
 
-# Waits up to $1 seconds until every voter has the current log of the leader.
-wait_until_healthy() {
-  local until=$((SECONDS + $1)) status applied=""
-  while ((SECONDS < until)); do
-    if status=$(leader_status); then
-      applied=${applied:-$(jq '.metadata.applied' <<<"$status")}
-      if is_healthy "$applied" <<<"$status"; then return 0; fi
-    fi
+# Fails unless the node can stop without harm within `wait_seconds`, or the cluster has been down for $1 seconds.
+wait_until_harmless() {
+  local until=$((SECONDS + wait_seconds)) down_since="" applied="" obstacle
+  while :; do
+    read_status
+    [[ $state == down ]] || down_since=""
+    case $state in
+      led)
+        applied=${applied:-$(jq .metadata.applied <<<"$status")}
+        id=$(voters '.id // empty')
+        obstacle=$(voters '.awaited | join(", ")')
+        [[ -n $obstacle ]] || return 0
+        obstacle="the cluster would lose its majority without node $node: first start or replace $obstacle"
+        ;;
+      down)
+        down_since=${down_since:-$SECONDS}
+        ((SECONDS - down_since < $1)) || return 0
+        ;;
+      *) obstacle="no status of the cluster, so it may need node $node: $(cat "$errors")" ;;
+    esac
+    [[ $state == down ]] || ((SECONDS < until)) || fail "$obstacle"
     sleep 2
   done
-  return 1
 }
 
-# Prints the Raft id of the voter at an address, or nothing.
-voter_id() {
-  carnax --output json cluster status |
-    jq -r --arg address "$1" '[.metadata.nodes[] | select(.address == $address and .role == "voter") | .node] | max // empty'
+# Waits until the node votes and is up to date. A cluster that was down can stay so until a further node is repaired.
+wait_until_current() {
+  local was_down=$1 started=$SECONDS applied=""
+  while :; do
+    read_status
+    if [[ $state == led ]]; then
+      applied=${applied:-$(jq .metadata.applied <<<"$status")}
+      if [[ $(voters .is_current) == true ]]; then
+        [[ -z $id || $(voters .id) == "$id" ]] || fail "unexpected node id at $address: the volume was not attached"
+        log "replaced node $node; it is up to date"
+        return
+      fi
+    elif [[ $state == down && $was_down == true ]] && ((SECONDS - started >= boot_seconds)); then
+      log "replaced node $node; the cluster is still down: replace the next node"
+      return
+    fi
+    ((SECONDS - started < deadline)) || fail "node not up to date after $deadline s: check its console output, and replace it again"
+    sleep 2
+  done
 }
 
 address=$(terraform output -json metadata_addresses | jq -r --argjson index "$((node - 1))" '.[$index] // empty')
@@ -78,30 +108,30 @@ address=$(terraform output -json metadata_addresses | jq -r --argjson index "$((
 resource="module.metadata_cluster.aws_instance.node[\"$node\"]"
 
 log "1/5 checking the cluster"
-wait_until_healthy 60 || fail "cluster not healthy: three voters must be reachable and up to date"
-id=$(voter_id "$address")
-[[ -n $id ]] || fail "no voter has the address $address"
+id=""
+wait_until_harmless "$down_seconds"
+if [[ $state == down ]]; then
+  log "the cluster has no leader, so the replacement interrupts nothing"
+  down_seconds=0
+fi
 
 log "2/5 planning the replacement"
-plan=$(mktemp)
-trap 'rm -f "$plan"' EXIT
 terraform plan -input=false -out="$plan" -replace="$resource" "$@" >&2
-others=$(terraform show -json "$plan" | jq -r --arg node "$node" -f "$(dirname "${BASH_SOURCE[0]}")/unsafe-changes.jq")
+others=$(terraform show -json "$plan" | jq -r --arg node "$node" -f "$scripts/unsafe-changes.jq")
 [[ -z $others ]] || fail "the plan also stops another node, or deletes or shrinks a volume: $others"
 
 log "3/5 transferring leadership"
-for _ in $(seq 30); do
-  leader=$(carnax --output json cluster status | jq -r '.metadata.leader // empty') || leader=""
-  [[ -n $leader && $leader != "$id" ]] && break
+for attempt in $(seq 30); do
+  # The cluster may have changed during the plan.
+  wait_until_harmless "$down_seconds"
+  [[ $state == led && $(jq .metadata.leader <<<"$status") == "$id" ]] || break
+  ((attempt < 30)) || fail "node $id is still the leader"
   carnax cluster transfer-leader >&2 || true
   sleep 1
 done
-[[ -n $leader && $leader != "$id" ]] || fail "node $id is still the leader"
 
-log "4/5 replacing node $node (id $id, $address)"
+log "4/5 replacing node $node (id ${id:-unknown}, $address)"
 terraform apply -input=false "$plan" >&2
 
 log "5/5 waiting until the node is up to date"
-wait_until_healthy "$deadline" || fail "node not up to date after $deadline s: check its console output before you replace another node"
-[[ $(voter_id "$address") == "$id" ]] || fail "unexpected node id at $address: the volume was not attached"
-log "replaced node $node; the cluster is healthy"
+if [[ $state == down ]]; then wait_until_current true; else wait_until_current false; fi

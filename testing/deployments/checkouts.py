@@ -35,8 +35,8 @@ class Checkouts:
         self.on_boot: Callable[[str], None] = lambda _: None
 
     def install(self, old_servers: Path, programs: Path) -> None:
-        """Makes the folders `old`, with the command of version 0.5, and `new`, in the layout of an archive."""
-        old, new = self.folder / "old", self.folder / "new"
+        """Makes the folders `old`, with the command of version 0.5, and `new` and `broken`, in the layout of an archive."""
+        old, new, broken = self.folder / "old", self.folder / "new", self.folder / "broken"
         if not old.exists():
             old.mkdir()
             archive = subprocess.check_output(["git", "archive", RELEASE, "infra", "Cargo.toml"], cwd=ROOT)
@@ -53,8 +53,12 @@ class Checkouts:
             (new / "VERSION").write_text(subprocess.check_output([new / "carnax", "--version"], text=True).split()[1])
             (self.folder / "worker.py").write_text(WORKER)
             packages.worker_variables("billing", Worker("billing", str(self.folder / "worker.py")), THIS_ARCHITECTURE, self.folder)
-        shutil.rmtree(new / "infra", ignore_errors=True)
-        shutil.copytree(INFRA, new / "infra", symlinks=True, ignore=shutil.ignore_patterns(".terraform"))
+            shutil.copytree(new, broken)
+            # Without arguments, this program exits at once.
+            shutil.copy(new / "carnax", broken / "carnax-metadata-node")
+        for folder in (new, broken):
+            shutil.rmtree(folder / "infra", ignore_errors=True)
+            shutil.copytree(INFRA, folder / "infra", symlinks=True, ignore=shutil.ignore_patterns(".terraform"))
 
     def write(self, file: str, name: str, declarations: str = "", bucket: str | None = None) -> None:
         """The private names of the nodes do not resolve here, so the functions and the output get their addresses on loopback."""

@@ -79,7 +79,8 @@ class Cloud:
                 if not (node.folder / instance).exists():
                     self.boot(node, instance, tags["System"])
                     started.append(tags["Name"])
-                node.check()
+                if (node.folder / instance).stat().st_size != (self.folder / "broken/carnax-metadata-node").stat().st_size:
+                    node.check()
         for folder in set(self.folder.glob("vol-*")) - attached:
             Background(folder).kill()
             for program in folder.glob("i-*"):

@@ -32,6 +32,7 @@ SHOP = """
     workers.billing = { queue = "billing", code = "../worker-billing.zip", runtime = "python3.13", reads = ["prices"], writes = ["receipts"] }
     wakeups.audit = { topic = "prices" }
 """
+PHASES = ("old", "refusals", "interruption", "stopped_node", "upgrade", "messages", "lock", "removed_rights", "removal", "broken_node")
 OF_WORKER = {"read billing", "read orders", "write receipts", "orders wakes billing"}
 OF_OPERATOR = {"read private", "prices wakes own"}
 
@@ -84,6 +85,24 @@ class Scenario:
         self.cloud["ec2"].stop_instances(InstanceIds=[instance])
         assert f"starting stopped metadata nodes: {instance}" in self.run("up", "b/staging.toml")
         assert self.state("staging").outputs()["metadata_instances"]["2"] != instance and self.topics("staging") == {"drafts"}
+
+    def broken_node(self) -> None:
+        """A release whose nodes exit at their start is undone: as the first one of a deployment, and after it has replaced one node."""
+
+        def try_release(waiting: str) -> None:
+            self.run("up", "b/staging.toml", fails=True, version="broken", until=lambda output: signal.SIGINT if waiting in output else None)
+
+        self.write("b/staging.toml", "staging", "topics.drafts = {}")
+        try_release("waiting for the cluster")
+        assert "the functions reach no metadata leader" in self.run("up", "b/staging.toml")
+        assert self.topics("staging") == {"drafts"}
+
+        before = self.state("staging").outputs()["metadata_instances"]
+        try_release("5/5 waiting")
+        self.run("up", "b/staging.toml")
+        after = self.state("staging").outputs()["metadata_instances"]
+        assert [node for node in after if after[node] != before[node]] == ["1"], (before, after)
+        wait_for("health", lambda: self.carnax("staging").json("cluster", "status")[0]["healthy"])
 
     def upgrade(self) -> None:
         """The first checkout adopts the state and replaces a node. The other replaces the rest, and only then the functions."""
@@ -221,7 +240,7 @@ def main(old_servers: str, programs: str, kept: str | None = None, *phases: str)
     try:
         cloud.start()
         scenario.checkouts.install(Path(old_servers).resolve(), Path(programs).resolve())
-        for name in phases or ("old", "refusals", "interruption", "stopped_node", "upgrade", "messages", "lock", "removed_rights", "removal"):
+        for name in phases or PHASES:
             print(f"{name}: {getattr(scenario, name).__doc__}", flush=True)
             getattr(scenario, name)()
     finally:

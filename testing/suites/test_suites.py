@@ -39,6 +39,7 @@ def test_localstack() -> None:
     run("infra/deploy/test_deploy.py", PROGRAMS)
     run("infra/deploy/test_steps.py")
     run("infra/deploy/test_refusals.py")
+    run("infra/deploy/test_replacement.py", PROGRAMS)
     need_modules(*QUERY_ENGINES)
     need_programs("chromedriver", "curl", "terraform")
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
@@ -161,7 +162,7 @@ def test_access_over_time(case: str) -> None:
     run("testing/identity/over_time.py", PROGRAMS, *case.split())
 
 
-@cases("--short --only contents --only following --only recorded --only vendors", long=[""])
+@cases("--short --only contents --only ends --only following --only recorded --only vendors", long=[""])
 def test_mirrors(case: str) -> None:
     """Mirrors a second cluster and recorded responses of Apache Kafka; with --long, also moves applications."""
     need_modules(*KAFKA_CLIENTS, "botocore")
