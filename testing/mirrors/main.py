@@ -10,7 +10,7 @@ import clusters
 # Modules with a function `run(programs: pathlib.Path, source: clusters.Source, short: bool)`. They share the source, so each has
 # its own names.
 PARTS = ["logins", "vendors", "contents", "following", "failover", "crowded", "belongings", "rolling", "recorded"]
-PARTS += ["differences", "uncopied", "schema_ids", "early", "positions", "decisions"]
+PARTS += ["differences", "uncopied", "schema_ids", "early", "positions", "decisions", "ends"]
 
 
 def main() -> None:

@@ -4,8 +4,10 @@ use std::fmt::Debug;
 
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
-use carnax_kafka::client::records::ProducedPartition;
+use carnax_kafka::client::records::{ListedOffset, ProducedPartition, WantedOffset};
+use carnax_kafka::message::IsolationLevel;
 use carnax_rpc::{TrimPartition, TrimmedPartition};
 use futures::future::BoxFuture;
 
@@ -30,4 +32,13 @@ pub trait Engines: Debug + Send + Sync {
     ///
     /// The caller passes only topics that have a mirror, and no partition twice.
     fn forward<'a>(&'a self, appends: &'a [&'a PartitionAppend]) -> BoxFuture<'a, Vec<Answer>>;
+
+    /// Asks the sources of topics for offsets, and returns one answer for each, in the same order. All errors are retryable.
+    ///
+    /// The caller passes only topics that have a mirror, and no partition twice. Leader epochs are ignored.
+    fn source_offsets<'a>(
+        &'a self,
+        wanted: &'a [(&'a Topic, WantedOffset)],
+        isolation: IsolationLevel,
+    ) -> BoxFuture<'a, Vec<Result<ListedOffset, Problem>>>;
 }

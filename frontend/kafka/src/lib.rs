@@ -47,5 +47,7 @@ mod transaction_waits;
 
 pub use accept::serve;
 pub use broker::{AdvertisedAddress, InvalidAddress};
+pub use carnax_kafka::client::records::{ListedOffset, WantedOffset};
+pub use carnax_kafka::message::IsolationLevel;
 pub use engines::{Answer, Engines};
 pub use server::{KafkaServer, Shutdown};

@@ -53,7 +53,7 @@ use carnax_frontend_base::config::FetchSettings;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_base::metadata_client::feed::CommitFeed;
 use carnax_frontend_base::metadata_client::schemas::Schemas;
-use carnax_frontend_base::metadata_client::topics::{Topic, Topics};
+use carnax_frontend_base::metadata_client::topics::{Topic, Topics, WantedTopic};
 use carnax_frontend_base::metrics::Metrics;
 use carnax_frontend_base::quota::QuotaLimiter;
 use carnax_frontend_base::quota::usage::Usage;
@@ -243,7 +243,10 @@ impl Fetch {
         idle: Option<&IdlePartitions>,
         interrupt: BoxFuture<'_, ()>,
     ) -> Result<Results, Problem> {
-        let resolving = futures::stream::iter(requests).map(|request| self.resolve(request));
+        let wanted = WantedTopic::by_names(requests.iter().map(|request| &request.topic));
+        let topics = self.topics.get_all(wanted).await;
+        let resolving = futures::stream::iter(requests.into_iter().zip(topics))
+            .map(|(request, topic)| self.resolve_in(topic, request));
         let resolved: Vec<_> = resolving.buffered(CONCURRENT_PARTITIONS).boxed().collect().await;
         let mut targets = Vec::with_capacity(resolved.len());
         let found: Vec<Result<(), Problem>> =

@@ -47,19 +47,33 @@ impl Mirrors {
             let deadline = Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
             let mut answers = Vec::from_iter(appends.iter().map(|_| Err(no_answer())));
             let mut requests: BTreeMap<(&str, i32), Batches<'_>> = BTreeMap::new();
+            let mut by_mirror = BTreeMap::<&str, Vec<usize>>::new();
             for (at, append) in appends.iter().enumerate() {
                 let Some(mirror) = &append.topic.mirror else { continue };
-                let (topic, partition) = (append.topic.name.as_str(), append.partition.0.cast_signed());
-                let leader = async { self.sources.get(&mirror.name).await?.leader(topic, partition).await };
-                match timeout_at(deadline, leader).await {
-                    Ok(Ok(leader)) => {
-                        let batches = requests.entry((&mirror.name, leader.broker)).or_default();
-                        batches.entry(topic).or_default().insert(partition, (at, append));
+                by_mirror.entry(&mirror.name).or_default().push(at);
+            }
+
+            for (name, positions) in by_mirror {
+                let partitions =
+                    Vec::from_iter(positions.iter().map(|at| {
+                        (appends[*at].topic.name.to_string(), appends[*at].partition.0.cast_signed())
+                    }));
+                let leaders = async { self.sources.get(name).await?.leaders(&partitions).await };
+                let Ok(leaders) = timeout_at(deadline, leaders).await else { return answers };
+                let leaders = leaders.unwrap_or_else(|error| vec![Err(error); positions.len()]);
+                for (at, leader) in positions.into_iter().zip(leaders) {
+                    let append = appends[at];
+                    match leader {
+                        Ok(leader) => {
+                            let batches = requests.entry((name, leader.broker)).or_default();
+                            let of_topic = batches.entry(append.topic.name.as_str()).or_default();
+                            of_topic.insert(append.partition.0.cast_signed(), (at, append));
+                        }
+                        Err(error) => answers[at] = Err(error.into()),
                     }
-                    Ok(Err(error)) => answers[at] = Err(error.into()),
-                    Err(_) => return answers,
                 }
             }
+
             let calls =
                 Vec::from_iter(requests.iter().map(|((name, broker), batches)| {
                     timeout_at(deadline, self.send(name, *broker, batches))

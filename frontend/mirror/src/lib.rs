@@ -16,6 +16,7 @@ mod applications;
 pub(crate) mod config;
 mod copy;
 mod creation;
+mod ends;
 mod fence;
 pub mod forward;
 pub mod inspect;
@@ -25,6 +26,7 @@ pub mod source;
 mod topics;
 mod worker;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::error_code::ErrorCode;
@@ -39,6 +41,7 @@ use carnax_rpc::mirror::{
 use carnax_rpc::{Call, MessageRange, level};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 pub use self::applications::Groups;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient, described};
@@ -57,6 +60,8 @@ pub struct Mirrors {
     accept: Arc<Accept>,
     memory: Memory,
     forwarded: Mutex<Vec<MessageRange>>,
+    /// The mirrors whose source has not answered a lookup of offsets, and until when it gets no further ones.
+    silent_sources: Mutex<BTreeMap<String, Instant>>,
 }
 
 /// Changes of topics, divided into commands.
@@ -70,7 +75,14 @@ pub struct Changes {
 impl Mirrors {
     pub fn new(sources: Sources, accept: Arc<Accept>, append_memory: Arc<Semaphore>) -> Self {
         let client = Arc::clone(&accept.context.client);
-        Self { sources, client, accept, memory: Memory::new(append_memory), forwarded: Mutex::default() }
+        Self {
+            sources,
+            client,
+            accept,
+            memory: Memory::new(append_memory),
+            forwarded: Mutex::default(),
+            silent_sources: Mutex::default(),
+        }
     }
 
     pub fn list(&self) -> BoxFuture<'_, Result<MirrorList, Problem>> {

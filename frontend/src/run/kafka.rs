@@ -7,8 +7,12 @@ use std::sync::Arc;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::config::{Role, Settings, TokenRequirement};
+use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_http::Api;
-use carnax_frontend_kafka::{AdvertisedAddress, Answer, Engines, KafkaServer, Shutdown, serve};
+use carnax_frontend_kafka::{
+    AdvertisedAddress, Answer, Engines, IsolationLevel, KafkaServer, ListedOffset, Shutdown, WantedOffset,
+    serve,
+};
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_platform::network::{Listener, Network};
 use carnax_rpc::{TrimPartition, TrimmedPartition};
@@ -132,5 +136,13 @@ impl Engines for SharedEngines {
 
     fn forward<'a>(&'a self, appends: &'a [&'a PartitionAppend]) -> BoxFuture<'a, Vec<Answer>> {
         self.0.mirrors.forward(appends)
+    }
+
+    fn source_offsets<'a>(
+        &'a self,
+        wanted: &'a [(&'a Topic, WantedOffset)],
+        isolation: IsolationLevel,
+    ) -> BoxFuture<'a, Vec<Result<ListedOffset, Problem>>> {
+        self.0.mirrors.source_offsets(wanted, isolation)
     }
 }

@@ -10,6 +10,7 @@ mod registry;
 mod status;
 mod tables;
 mod tokens;
+mod topics;
 mod transactions;
 
 use std::collections::VecDeque;
@@ -70,6 +71,7 @@ struct Inner {
     group_faults: Mutex<VecDeque<Lost>>,
     commits: Mutex<Vec<(SessionId, CommitNumber)>>,
     plan_count: AtomicU64,
+    topic_queries: AtomicU64,
     receives: AtomicU64,
     workers: queues::Workers,
     has_no_quorum: AtomicBool,
@@ -116,6 +118,7 @@ impl FakeMetadata {
             group_faults: Mutex::default(),
             commits: Mutex::default(),
             plan_count: AtomicU64::new(0),
+            topic_queries: AtomicU64::new(0),
             receives: AtomicU64::new(0),
             workers: queues::Workers::default(),
             has_no_quorum: AtomicBool::new(false),
@@ -406,7 +409,7 @@ use command;
 
 fn router(inner: &Arc<Inner>) -> Router {
     let router = frontends::routes(feed::routes(Router::new(), inner), inner);
-    let router = topic_routes(router, inner);
+    let router = topics::routes(topic_routes(router, inner), inner);
     let router = registry::routes(router, inner);
     let router = classic_groups::routes(group_routes(router, inner), inner);
     let router = tables::routes(job_routes(router, inner), inner);
@@ -437,7 +440,6 @@ fn topic_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, UndeleteTopic => TopicUndeleted))
         .unary(command!(inner, PurgeTopic => TopicPurged))
         .unary(query(inner, answer::list_deleted_topics))
-        .unary(query(inner, answer::list_topics))
         .unary(timed_query(inner, |_, _: &ListMirrors, log_time| {
             Ok(MirrorList { mirrors: Vec::new(), log_time })
         }))

@@ -13,6 +13,7 @@ mod fetches;
 mod holes;
 mod logins;
 mod many_partitions;
+mod many_topics;
 mod metadata;
 mod old_versions;
 mod outages;

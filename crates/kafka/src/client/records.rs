@@ -119,7 +119,7 @@ received! {
     pub struct ListedOffset {
         pub partition: i32,
         pub error: Code,
-        (timestamp: i64),
+        pub timestamp: i64,
         pub offset: i64,
         (leader_epoch: i32 [4..]),
     }

@@ -2,8 +2,11 @@
 //!
 //! Entries may be outdated. The state machine rejects appends that were routed with old metadata; the topic is then
 //! refreshed.
+//!
+//! The entries of a client with many topics expire together. Its requests therefore look them up together, and one query
+//! refreshes up to a thousand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,15 +19,18 @@ use carnax_core::quota::Quotas;
 use carnax_core::topic::{AppendDurability, SchemaValidation, TimestampType, TopicName};
 use carnax_platform::cache::Cache;
 use carnax_platform::clock::Clock;
-use carnax_rpc::mirror::TopicMirror;
+use carnax_rpc::mirror::{Phase, TopicMirror};
 use carnax_rpc::{DescribeTopic, ListTopics, TopicConfig, TopicDescription, TopicRef};
+use futures::StreamExt;
 use futures::future::BoxFuture;
 
 use super::MetadataClient;
 use super::schemas::rules::ValueRules;
 
-/// Maximum number of entries.
-const TOPICS_MAX: usize = 10_000;
+/// Queries of single topics that one request has in flight.
+pub const CONCURRENT_QUERIES: usize = 64;
+/// The largest page of topics that a metadata node returns.
+const PAGE_TOPICS: u32 = 1_000;
 /// A minute after its deletion, a topic may accept appends under another name. No entry may still lead to it then.
 const AGE_MAX: Duration = Duration::from_secs(30);
 
@@ -56,6 +62,23 @@ pub struct Topic {
 /// The topics of one request.
 pub type TopicsByName = BTreeMap<TopicName, Arc<Topic>>;
 
+/// A topic, or why it was not found.
+pub type FoundTopic = Result<Arc<Topic>, Problem>;
+
+/// A topic to look up.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WantedTopic {
+    Name(TopicName),
+    /// Needs feature level 9.
+    Id(TopicId),
+}
+
+impl WantedTopic {
+    pub fn by_names<'a>(names: impl IntoIterator<Item = &'a TopicName>) -> Vec<Self> {
+        names.into_iter().cloned().map(Self::Name).collect()
+    }
+}
+
 /// The topic cache.
 #[derive(Debug)]
 pub struct Topics {
@@ -81,7 +104,12 @@ struct Entry {
 
 impl Topics {
     pub fn new(client: Arc<MetadataClient>, clock: Arc<dyn Clock>, age_max: Duration) -> Self {
-        Self { client, clock, age_max: age_max.min(AGE_MAX), entries: Mutex::new(Entries::new(TOPICS_MAX)) }
+        Self {
+            client,
+            clock,
+            age_max: age_max.min(AGE_MAX),
+            entries: Mutex::new(Entries::new(limits::TOPICS_MAX)),
+        }
     }
 
     /// Returns the topic from the cache if the entry is not too old, otherwise queries it.
@@ -96,24 +124,81 @@ impl Topics {
         }
     }
 
-    /// As [`get`](Self::get), for the topic with an id. Needs feature level 9.
-    pub async fn get_by_id(&self, id: TopicId) -> Result<Arc<Topic>, Problem> {
-        let entry = self.entries().with_id(id).cloned();
-        match self.if_recent(entry) {
-            Some(topic) => Ok(topic),
-            None => self.refresh_by_id(id).await,
+    /// As [`get`](Self::get) for each of the topics, in their order. They may repeat.
+    pub async fn get_all(&self, wanted: Vec<WantedTopic>) -> Vec<FoundTopic> {
+        let mut cached = Vec::with_capacity(wanted.len());
+        let mut missing = Vec::new();
+        for one in wanted {
+            let entry = self.entries().find(&one).cloned();
+            let topic = self.if_recent(entry);
+            if topic.is_none() {
+                missing.push(one);
+            }
+            cached.push(topic);
         }
+
+        let queried = if missing.is_empty() { Vec::new() } else { self.refresh_all(missing).await };
+        let mut queried = queried.into_iter();
+        cached.into_iter().filter_map(|topic| topic.map(Ok).or_else(|| queried.next())).collect()
     }
 
-    /// As [`refresh`](Self::refresh), for the topic with an id. Needs feature level 9.
-    pub fn refresh_by_id(&self, id: TopicId) -> BoxFuture<'_, Result<Arc<Topic>, Problem>> {
+    /// As [`refresh`](Self::refresh) for each of the topics, in their order. They may repeat.
+    ///
+    /// The first failed query fails all topics: without metadata nodes, each further one would take as long.
+    pub fn refresh_all(&self, wanted: Vec<WantedTopic>) -> BoxFuture<'_, Vec<FoundTopic>> {
         Box::pin(async move {
-            let query = ListTopics { prefix: String::new(), after: None, limit: 1, ids: vec![id] };
-            let page = self.client.query(query).await?;
-            let found = page.topics.iter().find(|topic| topic.topic_id == id);
-            let missing = || Problem::new(ErrorCode::TopicNotFound, format!("topic with id {id} not found"));
-            found.map(|description| self.insert(description)).ok_or_else(missing)
+            match self.query_all(BTreeSet::from_iter(wanted.clone())).await {
+                Ok(found) => wanted.iter().map(|one| found[one].clone()).collect(),
+                Err(problem) => vec![Err(problem); wanted.len()],
+            }
         })
+    }
+
+    /// Returns a result for each of the topics.
+    async fn query_all(
+        &self,
+        wanted: BTreeSet<WantedTopic>,
+    ) -> Result<BTreeMap<WantedTopic, FoundTopic>, Problem> {
+        // Only ids can be queried together. An expired entry tells which id a name probably still has.
+        let mut ids = Vec::new();
+        for one in &wanted {
+            match one {
+                WantedTopic::Id(id) => ids.push(*id),
+                WantedTopic::Name(_) if wanted.len() == 1 => {}
+                WantedTopic::Name(_) => ids.extend(self.entries().find(one).map(|entry| entry.topic.id)),
+            }
+        }
+
+        let mut found = BTreeMap::new();
+        for ids in ids.chunks(PAGE_TOPICS as usize) {
+            let query =
+                ListTopics { prefix: String::new(), after: None, limit: PAGE_TOPICS, ids: ids.to_vec() };
+            for description in self.client.query(query).await?.topics {
+                let topic = self.insert(&description);
+                found.insert(WantedTopic::Id(topic.id), Ok(Arc::clone(&topic)));
+                found.insert(WantedTopic::Name(topic.name.clone()), Ok(topic));
+            }
+        }
+
+        // The other names are new to the cache, or their topics were deleted or created again.
+        let others = Vec::from_iter(wanted.into_iter().filter(|one| !found.contains_key(one)));
+        let queries = futures::stream::iter(others).map(|one| async move {
+            let topic = match &one {
+                WantedTopic::Name(name) => self.refresh(name).await,
+                WantedTopic::Id(id) => {
+                    Err(Problem::new(ErrorCode::TopicNotFound, format!("topic with id {id} not found")))
+                }
+            };
+            (one, topic)
+        });
+        let mut queries = queries.buffered(CONCURRENT_QUERIES).boxed();
+        while let Some((one, topic)) = queries.next().await {
+            match topic {
+                Err(problem) if problem.code != ErrorCode::TopicNotFound => return Err(problem),
+                topic => found.insert(one, topic),
+            };
+        }
+        Ok(found)
     }
 
     /// Queries the topic and updates the cache.
@@ -171,8 +256,11 @@ impl Entries {
         }
     }
 
-    fn with_id(&mut self, id: TopicId) -> Option<&Entry> {
-        self.by_name.get(self.names.get(&id)?)
+    fn find(&mut self, wanted: &WantedTopic) -> Option<&Entry> {
+        match wanted {
+            WantedTopic::Name(name) => self.by_name.get(name),
+            WantedTopic::Id(id) => self.by_name.get(self.names.get(id)?),
+        }
     }
 
     fn remove(&mut self, name: &TopicName) {
@@ -235,6 +323,13 @@ impl Topic {
         }))
     }
 
+    /// Whether the source of a mirror may have records that this cluster has acknowledged, but not yet copied.
+    pub fn may_lack_forwarded_records(&self) -> bool {
+        self.mirror
+            .as_ref()
+            .is_some_and(|mirror| mirror.forwards || matches!(mirror.phase, Phase::Draining { .. }))
+    }
+
     pub fn is_missing(&self) -> bool {
         self.id == TopicId::from_bytes([0; 16])
     }
@@ -282,7 +377,7 @@ mod tests {
                 ..Topic::missing(name.parse().unwrap())
             });
             entries.insert(Entry { updated: Duration::ZERO, topic: Arc::clone(&topic) });
-            assert_eq!(entries.with_id(topic.id).unwrap().topic, topic);
+            assert_eq!(entries.find(&WantedTopic::Id(topic.id)).unwrap().topic, topic);
             assert_eq!(entries.names.values().map(TopicName::as_str).collect::<String>(), names_by_id);
         }
     }

@@ -1,6 +1,6 @@
 //! `POST /v1/fetch`: fetches from several partitions of any topics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::{CACHE_TTL, Caller};
 use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
+use carnax_frontend_base::metadata_client::topics::WantedTopic;
 use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
 use carnax_frontend_log::fetch::{FetchRequest, ResponseSize, Visibility};
 use carnax_frontend_services::{Deadline, Services};
@@ -89,22 +90,18 @@ pub(crate) async fn fetch(
         })
     };
     let requests = request.partitions.iter().map(partition).collect::<Result<Vec<_>, Problem>>()?;
-    let mut topics = BTreeMap::new();
-    for FetchPartition { topic, .. } in &request.partitions {
-        if topics.contains_key(topic) {
-            continue;
-        }
-        match services.topics.get(topic).await {
-            Ok(found) => {
-                topics.insert(topic, found);
-            }
+    let names = BTreeSet::from_iter(request.partitions.iter().map(|partition| &partition.topic));
+    let wanted = WantedTopic::by_names(names);
+    let mut topics = Vec::new();
+    for found in services.topics.get_all(wanted).await {
+        match found {
+            Ok(topic) => topics.push(topic),
             // Reported for the partitions of this topic only.
             Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
-            // Without metadata nodes, each further topic would take as long as this one.
             Err(problem) => return Err(problem.into()),
         }
     }
-    services.fetch.quotas.charge_fetch_request(caller.account(), topics.values().map(|topic| &**topic))?;
+    services.fetch.quotas.charge_fetch_request(caller.account(), topics.iter().map(|topic| &**topic))?;
     let size = ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: None };
     let fetched =
         services.fetch.fetch_partitions(requests, size, wait, None, Box::pin(std::future::pending())).await?;

@@ -1,5 +1,6 @@
 //! Fetch: reads batches from several partitions with one metadata query and one long poll.
 
+mod forwarded;
 mod hole;
 pub(crate) mod messages;
 
@@ -26,7 +27,7 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use self::hole::FinalHole;
-use super::topic_lookup::{TopicKey, existing_partition};
+use super::topic_lookup::{TopicKey, existing_partition, find_all};
 use crate::server::{KafkaServer, report};
 use crate::{error, throttle};
 
@@ -81,7 +82,15 @@ pub(crate) async fn fetch(
     };
     let final_hole = FinalHole::of(version, &request);
     let reader = Reader { server, caller, idle, final_hole };
-    let (results, memory) = reader.fetch_all(&request, &wanted, &topics, interrupt).await;
+    let (mut results, memory) = reader.fetch_all(&request, &wanted, &topics, interrupt).await;
+    if topics.values().flatten().any(|topic| topic.may_lack_forwarded_records()) {
+        let mut partitions = Vec::with_capacity(results.len());
+        for one in &wanted {
+            let topic = topics[&one.key].as_deref().ok();
+            partitions.extend(one.partitions.iter().map(|partition| (topic, partition.partition)));
+        }
+        Box::pin(forwarded::raise_ends(server, request.isolation_level, partitions, &mut results)).await;
+    }
     // The permissions may have been revoked during a long poll.
     let current = match started.elapsed() >= CACHE_TTL {
         true => server.authenticate_again(Some(caller)).await,
@@ -152,9 +161,11 @@ async fn find_topics<'a>(server: &KafkaServer, caller: &Caller, wanted: &[Wanted
         let last = last_partitions.entry(*key).or_default();
         *last = partitions.iter().map(|partition| partition.partition).fold(*last, i32::max);
     }
+
+    let keys = Vec::from_iter(last_partitions);
+    let found = find_all(server, caller, Operation::Read, &keys).await;
     let mut topics = Topics::new();
-    for (key, last) in last_partitions {
-        let found = key.find(server, caller, Operation::Read, last).await;
+    for ((key, _), found) in keys.into_iter().zip(found) {
         topics.insert(key, found.map_err(|problem| key.error(problem.code, reported(server, &problem))));
     }
     topics

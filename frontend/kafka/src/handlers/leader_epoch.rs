@@ -1,15 +1,18 @@
 //! OffsetForLeaderEpoch. Partitions have no leader epochs, but an application may bring one with an offset from Kafka.
 //! Records are never replaced, so every epoch ends where the partition does.
 
+use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, PartitionEpoch,
 };
 use carnax_rpc::TopicDescription;
+use carnax_rpc::acl::Operation;
 use futures::StreamExt;
 
-use super::list_offsets::{CONCURRENT_LOOKUPS, describe};
+use super::list_offsets::CONCURRENT_LOOKUPS;
+use super::topic_lookup::permitted;
 use crate::error;
 use crate::server::{KafkaServer, report};
 
@@ -34,6 +37,10 @@ async fn in_topic(
         error::fetch(problem.code)
     });
     (name, wanted.into_iter().map(|wanted| end_offset(&topic, wanted)).collect())
+}
+
+async fn describe(server: &KafkaServer, caller: &Caller, name: &str) -> Result<TopicDescription, Problem> {
+    server.services.client.topic_ends(permitted(caller, Operation::Describe, name)?).await
 }
 
 fn end_offset(topic: &Result<TopicDescription, KafkaError>, wanted: PartitionEpoch) -> EpochEndOffset {

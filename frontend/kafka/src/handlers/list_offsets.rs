@@ -1,25 +1,30 @@
 //! ListOffsets: the bounds of partitions, and offsets by time.
+//!
+//! A forwarding mirror acknowledges records before it has copied them, so its source tells where a partition ends.
+//!
+//! Design: `docs/dev/design/mirrors.md`.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicId};
+use carnax_core::id::PartitionIndex;
+use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic, WantedTopic};
 use carnax_frontend_log::fetch::resolve::Position;
 use carnax_frontend_log::fetch::{FetchRequest, Visibility};
 use carnax_kafka::KafkaError;
+use carnax_kafka::client::records::WantedOffset;
 use carnax_kafka::message::IsolationLevel;
 use carnax_kafka::message::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, ListedOffset,
-    ListedOffsetsTopic,
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListedOffset, ListedOffsetsTopic,
 };
 use carnax_rpc::acl::Operation;
-use carnax_rpc::{FetchFrom, PlanFetch, TopicDescription};
+use carnax_rpc::{FetchFrom, PlanFetch, TopicRef};
 use futures::StreamExt;
 
 use super::repeated::NamedPartitions;
@@ -30,12 +35,32 @@ use crate::server::{KafkaServer, report};
 /// Concurrent lookups per request.
 pub(crate) const CONCURRENT_LOOKUPS: usize = 8;
 
-/// A topic, and the offsets that the client can read in at least the requested partitions that it has.
+/// A valid question for one partition.
+struct Lookup {
+    topic: TopicRef,
+    wanted: ListOffsetsPartition,
+}
+
+/// The offsets that the client can read in a partition.
 struct Bounds {
-    name: TopicName,
-    topic_id: TopicId,
-    visibility: Visibility,
-    partitions: BTreeMap<PartitionIndex, Range<Offset>>,
+    topic: Arc<Topic>,
+    offsets: Range<Offset>,
+}
+
+/// The answer of this cluster to a lookup.
+struct Found {
+    bounds: Bounds,
+    wanted: ListOffsetsPartition,
+    position: Option<Position>,
+}
+
+/// The client of a request.
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    server: &'a KafkaServer,
+    caller: &'a Caller,
+    version: i16,
+    isolation: IsolationLevel,
 }
 
 pub(crate) async fn list(
@@ -48,121 +73,186 @@ pub(crate) async fn list(
     request
         .topics
         .retain_mut(|topic| named.retain_new(&topic.name, &mut topic.partitions, |one| one.partition_index));
-    // Kafka Streams asks for the end in order to wait for the transaction of a task's previous owner.
-    let visibility = match request.isolation_level {
-        IsolationLevel::ReadCommitted => Visibility::Committed,
-        IsolationLevel::ReadUncommitted => Visibility::Uncommitted,
-    };
-    let topics = request
-        .topics
-        .into_iter()
-        .map(|topic| list_topic(server, caller, version, visibility, topic, &named));
-    let topics = futures::stream::iter(topics).buffered(CONCURRENT_LOOKUPS).boxed();
-    ListOffsetsResponse { topics: topics.collect().await }
-}
 
-async fn list_topic(
-    server: &KafkaServer,
-    caller: &Caller,
-    version: i16,
-    visibility: Visibility,
-    topic: ListOffsetsTopic,
-    named: &NamedPartitions,
-) -> ListedOffsetsTopic {
-    let ListOffsetsTopic { name, partitions } = topic;
-    let reported = |problem: Problem| {
-        report(server, "ListOffsets", &problem);
-        error::fetch(problem.code)
-    };
-    let described = bounds(server, caller, visibility, &name, &partitions).await.map_err(reported);
-    let lookups = partitions.into_iter().map(async |partition: ListOffsetsPartition| {
-        let found = match &described {
-            Err(error @ KafkaError::TopicAuthorizationFailed) => Err(*error),
-            _ if version > 0 && named.is_repeated(&name, partition.partition_index) => {
-                Err(KafkaError::InvalidRequest)
-            }
-            _ if !ListOffsetsRequest::allows(version, partition.timestamp) => {
-                Err(KafkaError::UnsupportedVersion)
-            }
-            Err(error) => Err(*error),
-            Ok(topic) => find(server, caller, version, topic, partition).await.map_err(reported),
-        };
-        let (error, position) = (found.err().unwrap_or(KafkaError::None), found.ok().flatten());
-        ListedOffset {
-            partition_index: partition.partition_index,
-            error,
-            timestamp: position.and_then(|found| found.timestamp).map_or(-1, Timestamp::millis),
-            offset: position.map_or(-1, |found| found.offset.as_i64()),
+    let mut lookups = Vec::new();
+    let mut refusals = Vec::new();
+    for topic in &request.topics {
+        let found =
+            permitted(caller, Operation::Describe, &topic.name).map_err(|problem| reported(server, &problem));
+        for wanted in &topic.partitions {
+            refusals.push(match &found {
+                Err(error @ KafkaError::TopicAuthorizationFailed) => Some(*error),
+                _ if version > 0 && named.is_repeated(&topic.name, wanted.partition_index) => {
+                    Some(KafkaError::InvalidRequest)
+                }
+                _ if !ListOffsetsRequest::allows(version, wanted.timestamp) => {
+                    Some(KafkaError::UnsupportedVersion)
+                }
+                Err(error) => Some(*error),
+                Ok(topic) => {
+                    lookups.push(Lookup { topic: topic.clone(), wanted: *wanted });
+                    None
+                }
+            });
         }
-    });
-    let lookups = futures::stream::iter(lookups).buffered(CONCURRENT_LOOKUPS).boxed();
-    let partitions = lookups.collect().await;
-    ListedOffsetsTopic { name, partitions }
+    }
+
+    let reader = Reader { server, caller, version, isolation: request.isolation_level };
+    let mut found = Box::pin(reader.find_all(lookups)).await.into_iter();
+
+    let mut results = refusals.into_iter().filter_map(|refusal| refusal.map(Err).or_else(|| found.next()));
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let partitions = topic.partitions.into_iter().zip(results.by_ref()).map(listed).collect();
+        topics.push(ListedOffsetsTopic { name: topic.name, partitions });
+    }
+    ListOffsetsResponse { topics }
 }
 
-/// librdkafka sends one request for each partition, so such a request must not cost as much as the whole topic.
-async fn bounds(
-    server: &KafkaServer,
-    caller: &Caller,
-    visibility: Visibility,
-    name: &str,
-    wanted: &[ListOffsetsPartition],
-) -> Result<Bounds, Problem> {
-    let uncommitted = visibility == Visibility::Uncommitted;
-    let [wanted] = wanted else {
-        let topic = describe(server, caller, name).await?;
-        let bounds = topic.offsets.iter().zip(topic.ends);
-        let bounds = bounds
-            .map(|(offsets, end)| offsets.log_start..if uncommitted { end } else { offsets.high_watermark });
-        let partitions = (0..).map(PartitionIndex).zip(bounds).collect();
-        return Ok(Bounds { name: topic.name, topic_id: topic.topic_id, visibility, partitions });
-    };
-    let (topic, partition) = (permitted(caller, Operation::Describe, name)?, index(wanted));
-    let name = topic.name.clone();
-    let query = PlanFetch {
-        topic,
-        partition,
-        from: FetchFrom::Latest,
-        max_bytes: 1,
-        max_slices: 1,
-        takes_inline: true,
-    };
-    let plan = server.services.client.plan_fetches(&[query], uncommitted).await?.remove(0)?.plan;
-    let partitions = [(partition, plan.log_start..plan.high_watermark)].into();
-    Ok(Bounds { name, topic_id: plan.topic_id, visibility, partitions })
+fn listed((wanted, result): (ListOffsetsPartition, Result<Option<Position>, KafkaError>)) -> ListedOffset {
+    let position = result.ok().flatten();
+    ListedOffset {
+        partition_index: wanted.partition_index,
+        error: result.err().unwrap_or(KafkaError::None),
+        timestamp: position.and_then(|found| found.timestamp).map_or(-1, Timestamp::millis),
+        offset: position.map_or(-1, |found| found.offset.as_i64()),
+    }
 }
 
-/// A topic with the bounds of its partitions.
-pub(crate) async fn describe(
-    server: &KafkaServer,
-    caller: &Caller,
-    name: &str,
-) -> Result<TopicDescription, Problem> {
-    server.services.client.topic_ends(permitted(caller, Operation::Describe, name)?).await
+fn reported(server: &KafkaServer, problem: &Problem) -> KafkaError {
+    report(server, "ListOffsets", problem);
+    error::fetch(problem.code)
 }
 
-fn index(wanted: &ListOffsetsPartition) -> PartitionIndex {
+impl Reader<'_> {
+    /// The position for each lookup; `None` if there is none.
+    async fn find_all(self, lookups: Vec<Lookup>) -> Vec<Result<Option<Position>, KafkaError>> {
+        let bounds = self
+            .bounds(&lookups)
+            .await
+            .unwrap_or_else(|problem| lookups.iter().map(|_| Err(problem.clone())).collect());
+        let searches =
+            futures::stream::iter(lookups.into_iter().zip(bounds)).map(|(lookup, bounds)| async move {
+                let bounds = bounds?;
+                let position = find(self, &bounds, lookup.wanted).await?;
+                Ok::<_, Problem>(Found { bounds, wanted: lookup.wanted, position })
+            });
+        let found: Vec<_> = searches.buffered(CONCURRENT_LOOKUPS).boxed().collect().await;
+
+        let uncertain = Vec::from_iter(found.iter().flatten().filter_map(Found::question_for_source));
+        let mut answers = self.server.engines.source_offsets(&uncertain, self.isolation).await.into_iter();
+
+        let with_source = |found: Result<Found, Problem>| {
+            let found = found?;
+            let Some(answer) = found.question_for_source().and_then(|_| answers.next()) else {
+                return Ok(found.position);
+            };
+            let answer = answer?;
+            let offset = u64::try_from(answer.offset).ok().map(Offset);
+            let timestamp = (answer.timestamp >= 0).then(|| Timestamp::from_millis(answer.timestamp));
+            let uncopied = offset.filter(|offset| *offset >= found.bounds.offsets.end);
+            Ok(uncopied.map(|offset| Position { offset, timestamp }).or(found.position))
+        };
+        let positions = found.into_iter().map(with_source);
+        positions
+            .map(|position| position.map_err(|problem: Problem| reported(self.server, &problem)))
+            .collect()
+    }
+
+    /// The bounds for each lookup. Their cost does not depend on the size of a topic, because librdkafka sends one request
+    /// for each partition.
+    async fn bounds(self, lookups: &[Lookup]) -> Result<Vec<Result<Bounds, Problem>>, Problem> {
+        let services = &self.server.services;
+        let wanted = WantedTopic::by_names(lookups.iter().map(|lookup| &lookup.topic.name));
+
+        // The phase of a mirror must be current, and is read before the bounds: if a topic is promoted by then, its
+        // bounds include all forwarded records.
+        let mut topics = services.topics.get_all(wanted.clone()).await;
+        let follows =
+            |topic: &Arc<Topic>| topic.mirror.as_ref().is_some_and(|mirror| !mirror.phase.is_promoted());
+        let mut is_fresh = topics.iter().flatten().any(follows);
+        loop {
+            if is_fresh {
+                topics = services.topics.refresh_all(wanted.clone()).await;
+            }
+            let bounds = self.bounds_in(lookups, std::mem::take(&mut topics)).await?;
+
+            let is_recreated = |bounds: &Result<Bounds, Problem>| {
+                bounds.as_ref().is_err_and(|problem| problem.code == ErrorCode::TopicRecreated)
+            };
+            if is_fresh || !bounds.iter().any(is_recreated) {
+                return Ok(bounds);
+            }
+            is_fresh = true;
+        }
+    }
+
+    /// The bounds of a partition have the error `topic_recreated` if its topic is outdated.
+    async fn bounds_in(
+        self,
+        lookups: &[Lookup],
+        topics: Vec<FoundTopic>,
+    ) -> Result<Vec<Result<Bounds, Problem>>, Problem> {
+        let existing = lookups.iter().zip(&topics).filter(|(_, topic)| topic.is_ok());
+        let queries = Vec::from_iter(existing.map(|(lookup, _)| PlanFetch {
+            topic: lookup.topic.clone(),
+            partition: index(lookup.wanted),
+            from: FetchFrom::Latest,
+            max_bytes: 1,
+            max_slices: 1,
+            takes_inline: true,
+        }));
+
+        // Kafka Streams asks for the uncommitted end in order to wait for the transaction of a task's previous owner.
+        let uncommitted = self.isolation == IsolationLevel::ReadUncommitted;
+        let mut plans = Vec::with_capacity(queries.len());
+        for queries in queries.chunks(limits::FETCH_PARTITIONS_MAX) {
+            plans.extend(self.server.services.client.plan_fetches(queries, uncommitted).await?);
+        }
+
+        let mut plans = plans.into_iter();
+        let bounds = topics.into_iter().map(|topic| {
+            let topic = topic?;
+            let plan = plans.next().expect("each query has a plan")?.plan;
+            topic.check_id(Some(plan.topic_id))?;
+            Ok(Bounds { topic, offsets: plan.log_start..plan.high_watermark })
+        });
+        Ok(bounds.collect())
+    }
+}
+
+impl Found {
+    /// The lookup, if forwarded records can change its answer: it asks for the end, or for a time after all copied records.
+    fn question_for_source(&self) -> Option<(&Topic, WantedOffset)> {
+        let ListOffsetsPartition { partition_index: partition, timestamp, .. } = self.wanted;
+        let is_after_copy = timestamp >= 0 && self.position.is_none_or(|found| found.timestamp.is_none());
+        let reaches_end = timestamp == ListOffsetsRequest::LATEST || is_after_copy;
+        let topic = &*self.bounds.topic;
+        (reaches_end && topic.may_lack_forwarded_records())
+            .then_some((topic, WantedOffset { partition, current_leader_epoch: -1, timestamp }))
+    }
+}
+
+fn index(wanted: ListOffsetsPartition) -> PartitionIndex {
     PartitionIndex(u32::try_from(wanted.partition_index).unwrap_or(u32::MAX))
 }
 
-/// The requested position; `None` if there is none.
+/// The requested position among the records of this cluster; `None` if there is none.
 async fn find(
-    server: &KafkaServer,
-    caller: &Caller,
-    version: i16,
-    topic: &Bounds,
+    Reader { server, caller, version, isolation }: Reader<'_>,
+    Bounds { topic, offsets: bounds }: &Bounds,
     wanted: ListOffsetsPartition,
 ) -> Result<Option<Position>, Problem> {
-    let partition = index(&wanted);
-    let Some(bounds) = topic.partitions.get(&partition) else {
-        let detail = format!("partition {} of topic {} not found", wanted.partition_index, topic.name);
-        return Err(Problem::new(ErrorCode::PartitionNotFound, detail));
+    let partition = index(wanted);
+    let visibility = match isolation {
+        IsolationLevel::ReadCommitted => Visibility::Committed,
+        IsolationLevel::ReadUncommitted => Visibility::Uncommitted,
     };
     let position = async |from| {
         let request = FetchRequest {
-            visibility: topic.visibility,
+            visibility,
             token: caller.account().cloned(),
-            ..FetchRequest::new(topic.name.clone(), Some(topic.topic_id), partition, from)
+            ..FetchRequest::new(topic.name.clone(), Some(topic.id), partition, from)
         };
         server.services.fetch.position(request).await.map(|found| found.timestamp.map(|time| (found, time)))
     };

@@ -12,6 +12,7 @@ use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::audit::Change;
 use carnax_frontend_base::metadata_client::CommandError;
+use carnax_frontend_base::metadata_client::topics::CONCURRENT_QUERIES;
 use carnax_kafka::message::Response;
 use carnax_kafka::message::metadata::{
     AuthorizedOperations, MetadataRequest, MetadataRequestTopic, MetadataResponse, PartitionMetadata,
@@ -34,8 +35,6 @@ use crate::{client, error};
 pub(crate) const RESERVED_NAMES: [&str; 4] =
     [METADATA_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-/// Concurrent topic queries per request.
-const CONCURRENT_TOPICS: usize = 16;
 /// Topics per page of a listing.
 const PAGE_TOPICS: u32 = 1_000;
 /// The first version that finds topics by id. The two before it already have the field.
@@ -117,7 +116,7 @@ async fn with_leaders(
             repeated::remove(&mut topics, |topic| (topic.topic_id, topic.name.clone()));
             let create = request.allow_auto_topic_creation;
             let topics = topics.into_iter().map(|topic| named_topic(server, caller, topic, create, leaders));
-            futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).collect().await
+            futures::stream::iter(topics).buffered(CONCURRENT_QUERIES).collect().await
         }
     };
     factors.extend(topics.iter().map(|(topic, factor)| (topic.topic_id, *factor)));

@@ -6,6 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::topics::WantedTopic;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::partition_state::{
     ActiveProducer, DescribeProducersRequest, DescribeProducersResponse, ElectLeadersRequest,
@@ -37,12 +38,17 @@ pub(crate) async fn elect_leaders(
         Ok(()) => KafkaError::InvalidRequest,
         Err(problem) => describe_cluster::refused(server, "ElectLeaders", &problem),
     };
+    let requested = by_topic(request.topics.unwrap_or_default());
+    let names = Vec::from_iter(requested.keys().filter(|_| error == KafkaError::None));
+    let counts = partition_counts(server, names).await;
+
     let mut topics = Vec::new();
-    for (name, partitions) in by_topic(request.topics.unwrap_or_default()) {
-        let count = match (error, name.parse::<TopicName>()) {
-            (KafkaError::None, Ok(topic)) => partition_count(server, &topic).await,
-            (KafkaError::None, Err(_)) => Err(KafkaError::UnknownTopicOrPartition),
-            (error, _) => Err(error),
+    for (name, partitions) in requested {
+        let count = match error {
+            KafkaError::None => {
+                counts.get(&name).copied().unwrap_or(Err(KafkaError::UnknownTopicOrPartition))
+            }
+            error => Err(error),
         };
         let result = |index| {
             let found = count.and_then(|count| existing_partition(count, index));
@@ -58,16 +64,24 @@ pub(crate) async fn describe_producers(
     caller: &Caller,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
+    let requested = by_topic(request.topics);
+    let names =
+        Vec::from_iter(requested.keys().filter(|name| caller.may(Operation::Read, Resource::Topic(name))));
+    let counts = partition_counts(server, names).await;
+
     let mut topics = Vec::new();
     let mut left = PRODUCERS_MAX;
-    for (name, partitions) in by_topic(request.topics) {
+    for (name, partitions) in requested {
         let (count, mut producers) = match name.parse::<TopicName>() {
             Err(_) => (Err(KafkaError::InvalidTopic), Producers::new()),
             Ok(_) if caller.check(Operation::Read, Resource::Topic(&name)).is_err() => {
                 (Err(KafkaError::TopicAuthorizationFailed), Producers::new())
             }
             Ok(topic) => match producers(server, &topic, &partitions, &mut left).await {
-                Ok(producers) => (partition_count(server, &topic).await, producers),
+                Ok(producers) => (
+                    counts.get(&name).copied().unwrap_or(Err(KafkaError::UnknownTopicOrPartition)),
+                    producers,
+                ),
                 Err(problem) => (Err(refused(server, &problem)), Producers::new()),
             },
         };
@@ -117,9 +131,17 @@ async fn producers(
     }
 }
 
-async fn partition_count(server: &KafkaServer, topic: &TopicName) -> Result<u32, KafkaError> {
-    let topic = server.services.topics.refresh(topic).await;
-    topic.map(|topic| topic.partition_count).map_err(|problem| refused(server, &problem))
+/// Leaves out invalid names.
+async fn partition_counts(
+    server: &KafkaServer,
+    names: Vec<&String>,
+) -> BTreeMap<String, Result<u32, KafkaError>> {
+    let names = Vec::from_iter(names.into_iter().filter_map(|name| name.parse::<TopicName>().ok()));
+    let found = server.services.topics.refresh_all(WantedTopic::by_names(&names)).await;
+    let counts = found
+        .into_iter()
+        .map(|topic| topic.map(|topic| topic.partition_count).map_err(|problem| refused(server, &problem)));
+    names.iter().map(ToString::to_string).zip(counts).collect()
 }
 
 fn refused(server: &KafkaServer, problem: &Problem) -> KafkaError {

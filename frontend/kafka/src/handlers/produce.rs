@@ -14,7 +14,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::access::memory::reserve_more;
-use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic};
 use carnax_frontend_log::append::accept::partitions::{
     AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend,
 };
@@ -30,7 +30,7 @@ use tokio::sync::{OwnedRwLockReadGuard, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::producer_id;
-use super::topic_lookup::TopicKey;
+use super::topic_lookup::{TopicKey, find_all};
 use crate::connection_state::ConnectionState;
 use crate::engines::Answer;
 use crate::error;
@@ -88,7 +88,7 @@ pub(crate) async fn submit(
     sender: Sender,
     is_misplaced: &(dyn Fn(&PartitionAppend) -> bool + Sync),
     version: i16,
-    request: ProduceRequest,
+    mut request: ProduceRequest,
     mut memory: OwnedSemaphorePermit,
 ) -> impl Future<Output = (ProduceResponse, Duration)> + Send + use<> {
     let mut failures = Failures { server: Arc::clone(server), version, detail_bytes_left: DETAIL_BYTES_MAX };
@@ -103,16 +103,14 @@ pub(crate) async fn submit(
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
     let recreated = &sender.connection.recreated_topics;
-    for ProduceTopic { name, topic_id, partitions } in request.topics {
-        if partitions.is_empty() {
-            continue;
-        }
+    request.topics.retain(|topic| !topic.partitions.is_empty());
+    let found = if is_redirected {
+        vec![Err(draining()); request.topics.len()]
+    } else {
+        find_topics(server, caller, &request.topics).await
+    };
+    for (ProduceTopic { name, topic_id, partitions }, found) in request.topics.into_iter().zip(found) {
         let key = TopicKey::new(&name, topic_id);
-        let last = partitions.iter().map(|partition| partition.index).fold(0, i32::max);
-        let found = match is_redirected {
-            true => Err(draining()),
-            false => key.find(server, caller, Operation::Write, last).await,
-        };
         let stamps = Vec::from_iter(partitions.iter().map(|sent| stamp_of(sent.records.as_deref()?)));
         if stamps.iter().any(Option::is_some) {
             let topic = found.as_deref().ok();
@@ -158,6 +156,14 @@ pub(crate) async fn submit(
     note_refused(&recreated.failed, &pending, &submitted);
     let in_progress = recreated.begin_request().await;
     results(pending, submitted, failures, sender, in_progress)
+}
+
+async fn find_topics(server: &KafkaServer, caller: &Caller, topics: &[ProduceTopic]) -> Vec<FoundTopic> {
+    let keys = Vec::from_iter(topics.iter().map(|topic| {
+        let last = topic.partitions.iter().map(|partition| partition.index).fold(0, i32::max);
+        (TopicKey::new(&topic.name, topic.topic_id), last)
+    }));
+    find_all(server, caller, Operation::Write, &keys).await
 }
 
 /// A request that has the id of a topic lacks its name.

@@ -1,13 +1,11 @@
 //! Finds the topics and partitions of requests. Later versions of Produce and Fetch have ids in place of names.
 
-use std::sync::Arc;
-
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
-use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic, WantedTopic};
 use carnax_kafka::{KafkaError, Uuid};
 use carnax_rpc::TopicRef;
 use carnax_rpc::acl::{Operation, Resource};
@@ -27,37 +25,22 @@ impl<'a> TopicKey<'a> {
         id.map_or(Self::Name(name), |id| Self::Id(TopicId::from_bytes(id)))
     }
 
-    /// The topic, if the caller has a permission on it. `last_partition` is the highest one in the request.
-    ///
-    /// # Errors
-    /// `topic_not_found`, `forbidden`, `no_quorum`.
-    pub(crate) async fn find(
-        self,
-        server: &KafkaServer,
-        caller: &Caller,
-        operation: Operation,
-        last_partition: i32,
-    ) -> Result<Arc<Topic>, Problem> {
-        let topics = &server.services.topics;
-        // The partition may have been added since the topic was cached.
-        let has_all = |topic: &Topic| i64::from(last_partition) < i64::from(topic.partition_count);
+    /// Checks the permission on a name. That on an id can be checked only after the lookup.
+    fn wanted(self, caller: &Caller, operation: Operation) -> Result<WantedTopic, Problem> {
         match self {
-            Self::Name(name) => {
-                let name = permitted(caller, operation, name)?.name;
-                let topic = topics.get(&name).await?;
-                if has_all(&topic) { Ok(topic) } else { topics.refresh(&name).await }
+            Self::Name(name) => permitted(caller, operation, name).map(|topic| WantedTopic::Name(topic.name)),
+            Self::Id(id) => Ok(WantedTopic::Id(id)),
+        }
+    }
+
+    fn check_found(self, caller: &Caller, operation: Operation, topic: &Topic) -> Result<(), Problem> {
+        match self {
+            Self::Id(id) if caller.check(operation, Resource::Topic(topic.name.as_str())).is_err() => {
+                // The usual message would reveal the name.
+                let detail = format!("no permission on the topic with id {id}");
+                Err(Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::MissingPermission))
             }
-            Self::Id(id) => {
-                let topic = topics.get_by_id(id).await?;
-                if caller.check(operation, Resource::Topic(topic.name.as_str())).is_err() {
-                    // The usual message would reveal the name.
-                    let detail = format!("no permission on the topic with id {id}");
-                    return Err(
-                        Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::MissingPermission)
-                    );
-                }
-                if has_all(&topic) { Ok(topic) } else { topics.refresh_by_id(id).await }
-            }
+            Self::Name(_) | Self::Id(_) => Ok(()),
         }
     }
 
@@ -70,6 +53,44 @@ impl<'a> TopicKey<'a> {
             _ => usual,
         }
     }
+}
+
+/// Finds the topics of a request together, in their order. Each key comes with its highest partition in the request.
+///
+/// A topic has the error `topic_not_found`, `forbidden` or `no_quorum`.
+pub(crate) async fn find_all(
+    server: &KafkaServer,
+    caller: &Caller,
+    operation: Operation,
+    keys: &[(TopicKey<'_>, i32)],
+) -> Vec<FoundTopic> {
+    let topics = &server.services.topics;
+    let checked = Vec::from_iter(keys.iter().map(|(key, _)| key.wanted(caller, operation)));
+    let wanted = Vec::from_iter(checked.iter().flatten().cloned());
+    let mut cached = topics.get_all(wanted).await.into_iter();
+
+    let mut found = Vec::with_capacity(keys.len());
+    let mut outdated = Vec::new();
+    for ((key, last_partition), wanted) in keys.iter().zip(checked) {
+        let topic = wanted.and_then(|wanted| {
+            let topic = cached.next().expect("each wanted topic has a result")?;
+            key.check_found(caller, operation, &topic)?;
+            // The partition may have been added since the topic was cached.
+            if i64::from(*last_partition) >= i64::from(topic.partition_count) {
+                outdated.push((found.len(), wanted));
+            }
+            Ok(topic)
+        });
+        found.push(topic);
+    }
+
+    if !outdated.is_empty() {
+        let (positions, wanted): (Vec<_>, Vec<_>) = outdated.into_iter().unzip();
+        for (at, topic) in positions.into_iter().zip(topics.refresh_all(wanted).await) {
+            found[at] = topic;
+        }
+    }
+    found
 }
 
 /// The partition with an index of a request, in a topic with `count` partitions.

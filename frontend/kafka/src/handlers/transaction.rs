@@ -24,7 +24,7 @@ use carnax_platform::log_repeated;
 use carnax_rpc::acl::Operation;
 use carnax_rpc::{AddToTransaction, Call, EndTransaction, OpenTransactionalProducer, ProducerPair};
 
-use super::topic_lookup::TopicKey;
+use super::topic_lookup::{TopicKey, find_all};
 use super::{producer_id, repeated};
 use crate::awaited_offsets::AwaitedOffsets;
 use crate::client::software::Software;
@@ -121,9 +121,12 @@ impl ProducerRequest<'_> {
         let (id, pair) = self.producer(producer).await?;
         let mut partitions = Vec::new();
         let mut has_failed = false;
-        for (name, results) in topics {
-            let last = results.last().map_or(0, |(index, _)| *index);
-            let topic = TopicKey::Name(name).find(self.server, self.caller, Operation::Write, last).await;
+        let keys =
+            Vec::from_iter(topics.iter().map(|(name, results)| {
+                (TopicKey::Name(name), results.last().map_or(0, |(index, _)| *index))
+            }));
+        let found = find_all(self.server, self.caller, Operation::Write, &keys).await;
+        for ((_, results), topic) in topics.iter_mut().zip(found) {
             let topic = match topic {
                 Ok(topic) => Ok(topic),
                 Err(problem) => match self.failure(&problem) {

@@ -9,6 +9,7 @@ use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_frontend_base::cpu_bound::{Budget, with_all_records, with_records};
 use carnax_frontend_base::metadata_client::schemas::{RecordEncoding, Resolved, frame, key_frame};
+use carnax_frontend_base::metadata_client::topics::WantedTopic;
 use carnax_schema::{Frame, SchemaId};
 
 use super::Fetch;
@@ -51,8 +52,9 @@ impl RecordWriter {
                 search(budget, &mut used);
                 used
             });
-            for topic in topics {
-                match fetch.topics.get_by_id(topic).await {
+            let wanted = Vec::from_iter(topics.into_iter().map(WantedTopic::Id));
+            for found in fetch.topics.get_all(wanted).await {
+                match found {
                     Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
                     topic => fetch.schemas.remove_foreign(&*topic?, &mut ids).await?,
                 }

@@ -11,7 +11,7 @@ use carnax_core::record::BatchError;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::cpu_bound::with_records;
-use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic};
 use carnax_rpc::{FetchFrom, FetchPlan, PlannedSlice};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -40,8 +40,18 @@ impl Fetch {
     ///
     /// # Errors
     /// `topic_not_found`, `partition_not_found`, `quota_exceeded`, and the errors of the timestamp lookup.
-    pub(super) async fn resolve(&self, mut request: FetchRequest) -> Result<Target, Problem> {
-        let mut topic = self.topic_of(&request).await?;
+    pub(super) async fn resolve(&self, request: FetchRequest) -> Result<Target, Problem> {
+        let cached = self.topics.get(&request.topic).await;
+        self.resolve_in(cached, request).await
+    }
+
+    /// As [`resolve`](Self::resolve), with the answer of the topic cache.
+    pub(super) async fn resolve_in(
+        &self,
+        cached: FoundTopic,
+        mut request: FetchRequest,
+    ) -> Result<Target, Problem> {
+        let mut topic = self.refresh_if_outdated(cached?, &request).await?;
         if let FetchFrom::Timestamp(time) = request.from {
             let position = Box::pin(self.lookup(&mut request, &mut topic, time)).await?;
             request.from = FetchFrom::Offset(position.offset);
@@ -52,7 +62,11 @@ impl Fetch {
     }
 
     pub(super) async fn topic_of(&self, request: &FetchRequest) -> Result<Arc<Topic>, Problem> {
-        let mut topic = self.topics.get(&request.topic).await?;
+        let cached = self.topics.get(&request.topic).await?;
+        self.refresh_if_outdated(cached, request).await
+    }
+
+    async fn refresh_if_outdated(&self, mut topic: Arc<Topic>, request: &FetchRequest) -> FoundTopic {
         if topic.check_partition(request.partition).is_err()
             || request.topic_id.is_some_and(|expected| expected != topic.id)
         {

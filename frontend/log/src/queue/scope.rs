@@ -12,7 +12,7 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::MetadataClient;
-use carnax_frontend_base::metadata_client::topics::{Topic, Topics};
+use carnax_frontend_base::metadata_client::topics::{Topic, Topics, WantedTopic};
 use carnax_platform::cache::Cache;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{DescribeQueue, QueueDescription, QueueTopic, ReceiveScope};
@@ -109,8 +109,9 @@ impl Scopes {
 
     async fn existing(&self, ids: BTreeSet<TopicId>) -> Result<Vec<Arc<Topic>>, Problem> {
         let mut topics = Vec::with_capacity(ids.len());
-        for id in ids {
-            match self.topics.get_by_id(id).await {
+        let wanted = Vec::from_iter(ids.into_iter().map(WantedTopic::Id));
+        for found in self.topics.get_all(wanted).await {
+            match found {
                 Ok(topic) => topics.push(topic),
                 Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
                 Err(problem) => return Err(problem),

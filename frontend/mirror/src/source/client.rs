@@ -180,7 +180,7 @@ impl Source {
     }
 
     /// The leaders in the same order, from the cache if it has them all.
-    pub(super) async fn leaders(&self, partitions: &[(String, i32)]) -> Result<Vec<Result<Leader>>> {
+    pub(crate) async fn leaders(&self, partitions: &[(String, i32)]) -> Result<Vec<Result<Leader>>> {
         let now = self.clock.monotonic();
         let find = |known: &BTreeMap<String, Leaders>, (topic, partition): &(String, i32)| {
             let known = known.get(topic).filter(|known| now < known.read_at + LEADER_AGE_MAX);

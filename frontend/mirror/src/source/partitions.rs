@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use carnax_kafka::client::cluster::{ConfigEntry, DescribeConfigs, WantedConfig};
 use carnax_kafka::client::records::{
-    EpochEnd, Fetch, FetchPartition, FetchTopic, FetchedPartition, FindEpochEnds, ListOffsets, WantedEpoch,
-    WantedOffset,
+    EpochEnd, Fetch, FetchPartition, FetchTopic, FetchedPartition, FindEpochEnds, ListOffsets, ListedOffset,
+    WantedEpoch, WantedOffset,
 };
 use carnax_kafka::message::configs::ConfigResource;
 use carnax_kafka::message::list_offsets::ListOffsetsRequest;
@@ -80,21 +80,32 @@ impl Source {
 
     /// A broker that fails affects only its own partitions.
     pub(crate) async fn offsets(&self, partitions: &[(String, i32)], bound: Bound) -> Vec<Result<i64>> {
+        let timestamp =
+            if bound == Bound::Start { ListOffsetsRequest::EARLIEST } else { ListOffsetsRequest::LATEST };
+        let timestamps = vec![timestamp; partitions.len()];
+        let listed = self.list_offsets(partitions, &timestamps, bound == Bound::Stable).await;
+        listed.into_iter().map(|listed| Ok(listed?.offset)).collect()
+    }
+
+    /// Looks up one of the timestamps in each partition. Only the lookup of a time can have the offset −1.
+    pub(crate) async fn list_offsets(
+        &self,
+        partitions: &[(String, i32)],
+        timestamps: &[i64],
+        read_committed: bool,
+    ) -> Vec<Result<ListedOffset>> {
         let leaders = match self.leaders(partitions).await {
             Ok(leaders) => leaders,
             Err(error) => return vec![Err(error); partitions.len()],
         };
-        let timestamp =
-            if bound == Bound::Start { ListOffsetsRequest::EARLIEST } else { ListOffsetsRequest::LATEST };
         let mut wanted: BTreeMap<i32, BTreeMap<String, Vec<WantedOffset>>> = BTreeMap::new();
-        for ((topic, partition), leader) in partitions.iter().zip(&leaders) {
+        for (((topic, partition), leader), &timestamp) in partitions.iter().zip(&leaders).zip(timestamps) {
             let Ok(leader) = leader else { continue };
             let one = WantedOffset { partition: *partition, current_leader_epoch: leader.epoch, timestamp };
             wanted.entry(leader.broker).or_default().entry(topic.clone()).or_default().push(one);
         }
         let calls = wanted.into_iter().map(|(broker, topics)| async move {
-            let request =
-                ListOffsets { read_committed: bound == Bound::Stable, topics: Vec::from_iter(topics) };
+            let request = ListOffsets { read_committed, topics: Vec::from_iter(topics) };
             (broker, self.call(Target::Broker(broker), &request).await)
         });
         let responses = BTreeMap::from_iter(join_all(calls).await);
@@ -102,13 +113,16 @@ impl Source {
         for (topic, listed) in responses.values().flatten().flat_map(|response| &response.topics) {
             found.extend(listed.iter().map(|one| ((topic, one.partition), one)));
         }
-        let results = partitions.iter().zip(leaders).map(|((topic, partition), leader)| {
-            responses[&leader?.broker].as_ref().map_err(Clone::clone)?;
-            let listed = found.get(&(topic, *partition)).filter(|one| one.offset >= 0 || !one.error.is_ok());
-            let listed = listed.ok_or_else(|| self.incomplete::<ListOffsets>())?;
-            self.check(listed.error, format_args!("{topic}/{partition}"))?;
-            Ok(listed.offset)
-        });
+        let results =
+            partitions.iter().zip(leaders).zip(timestamps).map(|(((topic, partition), leader), time)| {
+                responses[&leader?.broker].as_ref().map_err(Clone::clone)?;
+                let listed = found
+                    .get(&(topic, *partition))
+                    .filter(|one| one.offset >= 0 || *time >= 0 || !one.error.is_ok());
+                let listed = listed.ok_or_else(|| self.incomplete::<ListOffsets>())?;
+                self.check(listed.error, format_args!("{topic}/{partition}"))?;
+                Ok((*listed).clone())
+            });
         results.collect()
     }
 

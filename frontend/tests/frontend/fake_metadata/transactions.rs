@@ -6,8 +6,7 @@ use std::sync::atomic::Ordering;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
-    AbortTransaction, AddToTransaction, DescribeTopic, EndTransaction, FetchOffsets,
-    OpenTransactionalProducer, StageOffsets,
+    AbortTransaction, AddToTransaction, EndTransaction, FetchOffsets, OpenTransactionalProducer, StageOffsets,
 };
 
 use super::{FakeMetadata, Inner, command, handler, timed_query};
@@ -33,14 +32,6 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, AbortTransaction => TransactionAborted))
         .unary(timed_query(inner, answer::list_transactions))
         .unary(timed_query(inner, answer::describe_transaction))
-        .unary(handler(inner, |inner: &Inner, request: &DescribeTopic| {
-            inner.check_quorum()?;
-            let mut topic = answer::describe_topic(&inner.log().state, request)?;
-            if inner.lacks_isolation.load(Ordering::SeqCst) {
-                topic.ends.clear();
-            }
-            Ok(topic)
-        }))
         .unary(handler(inner, |inner: &Inner, request: &FetchOffsets| {
             inner.check_quorum()?;
             let require_stable = request.require_stable && !inner.lacks_isolation.load(Ordering::SeqCst);

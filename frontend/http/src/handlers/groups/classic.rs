@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carnax_core::http::MemberResponse;
 use carnax_core::id::PartitionIndex;
 use carnax_core::topic::TopicName;
-use carnax_frontend_base::metadata_client::topics::TopicsByName;
+use carnax_frontend_base::metadata_client::topics::WantedTopic;
 use carnax_frontend_services::Services;
 use carnax_kafka::consumer_protocol::{self, AssignedPartitions, CONSUMER};
 use carnax_rpc::{AssignedTopic, ClassicDescription, ClassicMemberDescription};
@@ -17,20 +17,14 @@ pub(super) async fn members(
     epoch: u32,
 ) -> Vec<MemberResponse> {
     let is_consumer = group.protocol_type == CONSUMER;
-    let mut topics = TopicsByName::new();
     let mut members = Vec::with_capacity(group.members.len());
     for member in group.members {
         let (subscribed, assigned) = if is_consumer { decode(&member) } else { Default::default() };
-        for topic in assigned.keys() {
-            if !topics.contains_key(topic)
-                && let Ok(found) = services.topics.get(topic).await
-            {
-                topics.insert(topic.clone(), found);
-            }
-        }
+        let wanted = WantedTopic::by_names(assigned.keys());
+        let found = services.topics.get_all(wanted).await;
         // A topic may have been deleted since.
-        let assignment = assigned.into_iter().filter_map(|(topic, partitions)| {
-            Some(AssignedTopic { topic_id: topics.get(&topic)?.id, topic, partitions })
+        let assignment = assigned.into_iter().zip(found).filter_map(|((topic, partitions), found)| {
+            Some(AssignedTopic { topic_id: found.ok()?.id, topic, partitions })
         });
         members.push(MemberResponse {
             member: member.member,

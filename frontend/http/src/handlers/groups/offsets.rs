@@ -1,6 +1,5 @@
 //! `/v1/groups/{group}/offsets`: committed offsets and lag of a group.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +15,9 @@ use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::CommandError;
-use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic, WantedTopic};
 use carnax_frontend_services::Services;
 use carnax_frontend_services::offset_commit::{self, KnownOffsets, Request};
 use carnax_rpc::acl::{Operation, Resource};
@@ -278,35 +276,27 @@ fn depends_on_topics(code: ErrorCode) -> bool {
     )
 }
 
-/// The metadata of a topic, and whether it was queried for this request.
-#[derive(Clone)]
-struct ResolvedTopic {
-    topic: Arc<Topic>,
-    is_fresh: bool,
-}
-
 /// Adds the topic ids to the offsets. With `fresh`, the topic cache is not used.
 async fn resolve(
     services: &Services,
     entries: &[OffsetEntry],
     fresh: bool,
 ) -> Result<Vec<OffsetCommit>, Problem> {
-    let mut topics: BTreeMap<&TopicName, ResolvedTopic> = BTreeMap::new();
+    let wanted = WantedTopic::by_names(entries.iter().map(|entry| &entry.topic));
+    let is_outdated = |(found, entry): (&FoundTopic, &OffsetEntry)| {
+        found.as_ref().is_ok_and(|topic| check_entry(topic, entry).is_err())
+    };
+    let mut topics = if fresh { Vec::new() } else { services.topics.get_all(wanted.clone()).await };
+    if fresh || topics.iter().zip(entries).any(is_outdated) {
+        topics = services.topics.refresh_all(wanted).await;
+    }
+
     let mut offsets = Vec::with_capacity(entries.len());
-    for entry in entries {
-        let mut resolved = match topics.get(&entry.topic) {
-            Some(resolved) => resolved.clone(),
-            None if fresh => {
-                ResolvedTopic { topic: services.topics.refresh(&entry.topic).await?, is_fresh: true }
-            }
-            None => ResolvedTopic { topic: services.topics.get(&entry.topic).await?, is_fresh: false },
-        };
-        if !resolved.is_fresh && check_entry(&resolved.topic, entry).is_err() {
-            resolved = ResolvedTopic { topic: services.topics.refresh(&entry.topic).await?, is_fresh: true };
-        }
-        check_entry(&resolved.topic, entry)?;
+    for (topic, entry) in topics.into_iter().zip(entries) {
+        let topic = topic?;
+        check_entry(&topic, entry)?;
         offsets.push(OffsetCommit {
-            on: TopicPartition { topic: resolved.topic.id, partition: entry.partition },
+            on: TopicPartition { topic: topic.id, partition: entry.partition },
             offset: entry.offset,
             from: match entry.from {
                 None => CommittedNow::Any,
@@ -315,7 +305,6 @@ async fn resolve(
             },
             metadata: entry.metadata.clone(),
         });
-        topics.insert(&entry.topic, resolved);
     }
     Ok(offsets)
 }

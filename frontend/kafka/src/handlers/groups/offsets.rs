@@ -23,7 +23,7 @@ use carnax_kafka::message::membership::GroupMember;
 use carnax_rpc::acl::Operation;
 use carnax_rpc::{CommitOffsets, CommittedNow, OffsetCommit};
 
-use super::super::topic_lookup::{TopicKey, existing_partition};
+use super::super::topic_lookup::{TopicKey, existing_partition, find_all};
 use super::member_id::{instance, possible_members};
 use super::membership::{Client, NO_GENERATION};
 use super::{check_group, summary};
@@ -186,10 +186,13 @@ pub(crate) async fn check(
     requested: &[CommitTopic],
     is_subscribed: &impl Fn(&str) -> bool,
 ) -> Checked {
+    let keys = Vec::from_iter(requested.iter().map(|CommitTopic { topic, partitions }| {
+        (key_of(topic), partitions.iter().map(|partition| partition.partition_index).max().unwrap_or(0))
+    }));
+    let found = find_topics(server, caller, Operation::Read, &keys).await;
+
     let mut checked = Checked::default();
-    for CommitTopic { topic: named, partitions } in requested {
-        let last = partitions.iter().map(|partition| partition.partition_index).max().unwrap_or(0);
-        let topic = find_topic(server, caller, Operation::Read, named, last).await;
+    for (CommitTopic { topic: named, partitions }, topic) in requested.iter().zip(found) {
         let is_subscribed = topic.as_ref().is_ok_and(|topic| is_subscribed(topic.name.as_str()));
         checked.names.extend(topic.iter().map(|topic| topic.name.clone()));
         let mut results = Vec::with_capacity(partitions.len());
@@ -255,22 +258,28 @@ async fn send(
     is_outdated
 }
 
-/// The topic, if the caller has a permission on it. `last_partition` is the highest one in the request.
-async fn find_topic(
+fn key_of(topic: &OffsetTopic) -> TopicKey<'_> {
+    match topic {
+        OffsetTopic::Name(name) => TopicKey::Name(name),
+        OffsetTopic::Id(id) => TopicKey::Id(TopicId::from_bytes(*id)),
+    }
+}
+
+/// As [`find_all`], with the errors of offset commits.
+async fn find_topics(
     server: &KafkaServer,
     caller: &Caller,
     operation: Operation,
-    topic: &OffsetTopic,
-    last_partition: i32,
-) -> Result<Arc<Topic>, KafkaError> {
-    let key = match topic {
-        OffsetTopic::Name(name) => TopicKey::Name(name),
-        OffsetTopic::Id(id) => TopicKey::Id(TopicId::from_bytes(*id)),
-    };
-    key.find(server, caller, operation, last_partition).await.map_err(|problem| match problem.code {
-        ErrorCode::Forbidden => KafkaError::TopicAuthorizationFailed,
-        code => key.error(code, error::offset_commit(code)),
-    })
+    keys: &[(TopicKey<'_>, i32)],
+) -> Vec<Result<Arc<Topic>, KafkaError>> {
+    let found = find_all(server, caller, operation, keys).await;
+    let topics = keys.iter().zip(found).map(|((key, _), found)| {
+        found.map_err(|problem| match problem.code {
+            ErrorCode::Forbidden => KafkaError::TopicAuthorizationFailed,
+            code => key.error(code, error::offset_commit(code)),
+        })
+    });
+    topics.collect()
 }
 
 fn offset(topic: &Topic, partition: &CommitPartition) -> Result<OffsetCommit, KafkaError> {

@@ -1,6 +1,7 @@
 //! DescribeTopicPartitions: topics in the order of their names, with a limited number of partitions per response.
 
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::topics::CONCURRENT_QUERIES;
 use carnax_kafka::message::Response;
 use carnax_kafka::message::metadata::{MetadataRequestTopic, TopicMetadata};
 use carnax_kafka::message::topic_partitions::{
@@ -9,7 +10,7 @@ use carnax_kafka::message::topic_partitions::{
 use carnax_kafka::{KafkaError, Uuid};
 use futures::StreamExt;
 
-use super::{CONCURRENT_TOPICS, Factors, all_topics, followers, named_topic};
+use super::{Factors, all_topics, followers, named_topic};
 use crate::brokers::leaders::{Lanes, Leaders};
 use crate::client;
 use crate::handlers::authorized;
@@ -73,7 +74,7 @@ async fn page(
         let topic = MetadataRequestTopic { topic_id: Uuid::default(), name: Some(name) };
         named_topic(server, caller, topic, false, leaders)
     };
-    let mut described = futures::stream::iter(names).map(describe).buffered(CONCURRENT_TOPICS).boxed();
+    let mut described = futures::stream::iter(names).map(describe).buffered(CONCURRENT_QUERIES).boxed();
     let mut left = usize::try_from(response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX);
     let mut topics = Vec::new();
     while let Some((mut topic, factor)) = described.next().await {

@@ -5,15 +5,13 @@
 //!
 //! Design: `docs/dev/design/mirrors.md`.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
-use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic, WantedTopic};
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_frontend_log::append::failed_batches::FailedBatches;
 use carnax_frontend_services::Services;
@@ -22,8 +20,7 @@ use crate::engines::Answer;
 use crate::server::KafkaServer;
 
 /// Topics that were queried after some moment.
-#[derive(Default)]
-struct Queried(BTreeMap<TopicId, Result<Arc<Topic>, Problem>>);
+struct Queried(BTreeMap<TopicId, FoundTopic>);
 
 /// Returns the answers by the position of the append, and leaves the other appends for this cluster.
 pub(super) async fn divert(
@@ -31,7 +28,11 @@ pub(super) async fn divert(
     failed: &FailedBatches,
     appends: &mut Vec<PartitionAppend>,
 ) -> BTreeMap<usize, Answer> {
-    let (mut before, mut after) = (Queried::default(), Queried::default());
+    // With an outdated phase, records would reach the source after the promotion.
+    let following =
+        Vec::from_iter(appends.iter().map(|append| &*append.topic).filter(|topic| follows(topic)));
+    let before = Queried::now(services, following).await;
+
     let (mut answers, mut forwarded, mut seen) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
     for (at, mut append) in std::mem::take(appends).into_iter().enumerate() {
         if append.topic.mirror.is_some()
@@ -40,7 +41,7 @@ pub(super) async fn divert(
             answers.insert(at, Err(problem));
             continue;
         }
-        match is_for_source(services, &mut before, &mut append).await {
+        match is_for_source(&before, &mut append) {
             Ok(false) => appends.push(append),
             Ok(true) if seen.insert((append.topic.id, append.partition)) => {
                 drop(forwarded.insert(at, append))
@@ -54,11 +55,14 @@ pub(super) async fn divert(
             }
         }
     }
+
     let answered = engines.forward(&Vec::from_iter(forwarded.values())).await;
+    let stored = forwarded.values().zip(&answered).filter(|(_, answer)| answer.is_ok());
+    let stored = Vec::from_iter(stored.map(|(append, _)| &*append.topic));
+    let after = Queried::now(services, stored).await;
     for ((at, append), mut answer) in forwarded.iter().zip(answered) {
         if answer.is_ok() && !services.settings.deliberate_bugs.makes(DeliberateBug::TrustForwardedWrites) {
-            answer =
-                after.get(services, &append.topic).await.and_then(|topic| check_forwards(&topic)).and(answer);
+            answer = after.get(&append.topic).and_then(|topic| check_forwards(&topic)).and(answer);
         }
         if let Err(problem) = &mut answer {
             failed.note_append(append);
@@ -70,15 +74,13 @@ pub(super) async fn divert(
     answers
 }
 
-async fn is_for_source(
-    services: &Services,
-    queried: &mut Queried,
-    append: &mut PartitionAppend,
-) -> Result<bool, Problem> {
-    let follows = |topic: &Topic| topic.mirror.as_ref().is_some_and(|mirror| !mirror.phase.is_promoted());
-    // With an outdated phase, records would reach the source after the promotion.
+fn follows(topic: &Topic) -> bool {
+    topic.mirror.as_ref().is_some_and(|mirror| !mirror.phase.is_promoted())
+}
+
+fn is_for_source(queried: &Queried, append: &mut PartitionAppend) -> Result<bool, Problem> {
     if follows(&append.topic) {
-        append.topic = queried.get(services, &append.topic).await?;
+        append.topic = queried.get(&append.topic)?;
     }
     // The state machine refuses transactions until the promotion.
     if !follows(&append.topic) || append.transaction.is_some() {
@@ -95,11 +97,15 @@ fn check_forwards(topic: &Topic) -> Result<(), Problem> {
 }
 
 impl Queried {
-    async fn get(&mut self, services: &Services, topic: &Topic) -> Result<Arc<Topic>, Problem> {
-        let found = match self.0.entry(topic.id) {
-            Entry::Occupied(known) => known.get().clone(),
-            Entry::Vacant(new) => new.insert(services.topics.refresh(&topic.name).await).clone(),
-        }?;
+    async fn now(services: &Services, topics: Vec<&Topic>) -> Self {
+        let wanted = WantedTopic::by_names(topics.iter().map(|topic| &topic.name));
+        let found = services.topics.refresh_all(wanted).await;
+        Self(topics.iter().map(|topic| topic.id).zip(found).collect())
+    }
+
+    /// The topic must be one of those that were queried.
+    fn get(&self, topic: &Topic) -> FoundTopic {
+        let found = self.0[&topic.id].clone()?;
         found.check_id(Some(topic.id)).map(|()| found)
     }
 }

@@ -16,7 +16,7 @@ use carnax_rpc::acl::{Operation, Resource};
 
 use super::super::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
 use super::super::{failure, possible_group};
-use super::{NO_OFFSET, find_topic};
+use super::{NO_OFFSET, find_topics, key_of};
 use crate::handlers::repeated;
 use crate::server::{KafkaServer, report};
 
@@ -69,17 +69,20 @@ async fn fetch_group(
             .map(|(topic, partitions)| (topic.clone(), partitions.keys().copied().collect()))
             .collect()
     });
+
+    let is_unchecked =
+        |topic: &OffsetTopic| group_error == KafkaError::None && !committed.contains_key(topic);
+    let unchecked = Vec::from_iter(topics.iter().map(|(topic, _)| topic).filter(|topic| is_unchecked(topic)));
+    let errors = topic_errors(server, caller, unchecked).await;
+
     let mut answered = Vec::with_capacity(topics.len());
     for (topic, mut partitions) in topics {
         // Each partition is answered where it is first named.
         if let Some(unanswered) = wanted.as_mut().and_then(|wanted| wanted.get_mut(&topic)) {
             partitions.retain(|partition| unanswered.remove(partition));
         }
-        let error = if group_error != KafkaError::None || committed.contains_key(&topic) {
-            group_error
-        } else {
-            topic_error(server, caller, &topic).await
-        };
+        let error =
+            errors.get(&topic).filter(|_| group_error == KafkaError::None).map_or(group_error, |own| *own);
         // Clients retry only after errors of the group.
         if !matches!(error, KafkaError::UnknownTopicId | KafkaError::TopicAuthorizationFailed) {
             group_error = error;
@@ -96,15 +99,30 @@ async fn fetch_group(
     FetchedGroupOffsets { group_id, error: group_error, topics: answered }
 }
 
-/// The error of a topic without offsets. A name need not exist.
-async fn topic_error(server: &KafkaServer, caller: &Caller, topic: &OffsetTopic) -> KafkaError {
-    match topic {
-        OffsetTopic::Name(name) if is_visible(caller, name) => KafkaError::None,
-        OffsetTopic::Name(_) => KafkaError::TopicAuthorizationFailed,
-        OffsetTopic::Id(_) => {
-            find_topic(server, caller, Operation::Describe, topic, 0).await.err().unwrap_or(KafkaError::None)
+/// The errors of topics without offsets. A name need not exist.
+async fn topic_errors(
+    server: &KafkaServer,
+    caller: &Caller,
+    topics: Vec<&OffsetTopic>,
+) -> BTreeMap<OffsetTopic, KafkaError> {
+    let mut errors = BTreeMap::new();
+    let mut by_id = Vec::new();
+    for topic in topics {
+        match topic {
+            OffsetTopic::Name(name) if is_visible(caller, name) => {}
+            OffsetTopic::Name(_) => {
+                errors.insert(topic.clone(), KafkaError::TopicAuthorizationFailed);
+            }
+            OffsetTopic::Id(_) => by_id.push(topic),
         }
     }
+
+    let keys = Vec::from_iter(by_id.iter().map(|topic| (key_of(topic), 0)));
+    let found = find_topics(server, caller, Operation::Describe, &keys).await;
+    errors.extend(
+        by_id.into_iter().zip(found).filter_map(|(topic, found)| Some((topic.clone(), found.err()?))),
+    );
+    errors
 }
 
 /// Each group once, with the topics of all its entries.

@@ -26,7 +26,7 @@ use super::queues;
 use super::topics::possible_partition;
 use crate::error::{self, Refusal};
 use crate::handlers::repeated;
-use crate::handlers::topic_lookup::{TopicKey, existing_partition};
+use crate::handlers::topic_lookup::{TopicKey, existing_partition, find_all};
 use crate::server::KafkaServer;
 
 pub(crate) async fn describe(
@@ -110,9 +110,11 @@ async fn alter_topics(
     }
     let mut offsets = BTreeMap::new();
     let mut topics = Vec::new();
-    for (topic_name, partitions) in request.topics {
-        let last = partitions.iter().map(|(index, _)| *index).max().unwrap_or(0);
-        let found = TopicKey::Name(&topic_name).find(server, caller, Operation::Read, last).await;
+    let keys = Vec::from_iter(request.topics.iter().map(|(name, partitions)| {
+        (TopicKey::Name(name), partitions.iter().map(|(index, _)| *index).max().unwrap_or(0))
+    }));
+    let found = find_all(server, caller, Operation::Read, &keys).await;
+    for ((topic_name, partitions), found) in request.topics.into_iter().zip(found) {
         let found = found.map_err(|problem| error::topic(problem.code));
         let mut set = |index, offset: i64| -> Result<(), KafkaError> {
             let topic = found.as_ref().map_err(|error| *error)?;

@@ -13,7 +13,7 @@ use carnax_kafka::{KafkaError, Uuid};
 use carnax_rpc::acl::{Operation, Resource};
 
 use crate::error;
-use crate::handlers::topic_lookup::TopicKey;
+use crate::handlers::topic_lookup::{TopicKey, find_all};
 use crate::server::{KafkaServer, report};
 
 /// A partition as a request names it. It need not exist.
@@ -30,10 +30,14 @@ impl Topics {
             let last = last_partitions.entry(*id).or_default();
             *last = (*last).max(*index);
         }
+
+        let keys = Vec::from_iter(
+            last_partitions.iter().map(|(id, last)| (TopicKey::Id(TopicId::from_bytes(*id)), *last)),
+        );
+        let found = find_all(server, caller, Operation::Read, &keys).await;
         let mut topics = BTreeMap::new();
-        for (id, last) in last_partitions {
+        for (id, found) in last_partitions.into_keys().zip(found) {
             let key = TopicKey::Id(TopicId::from_bytes(id));
-            let found = key.find(server, caller, Operation::Read, last).await;
             topics.insert(id, found.map_err(|problem| key.error(problem.code, reported(server, &problem))));
         }
         Self(topics)

@@ -1,0 +1,49 @@
+//! The ends in the fetch responses of a forwarding mirror.
+//!
+//! Applications that load their state until librdkafka reports the end of a partition rely on these ends.
+//!
+//! Design: `docs/dev/design/mirrors.md`.
+
+use carnax_core::offset::Offset;
+use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_log::fetch::Fetched;
+use carnax_kafka::KafkaError;
+use carnax_kafka::client::records::WantedOffset;
+use carnax_kafka::message::IsolationLevel;
+use carnax_kafka::message::list_offsets::ListOffsetsRequest;
+
+use crate::server::KafkaServer;
+
+/// Gives the partitions that were read to the end of their copy the end of the source. There is a topic and an index for
+/// each result.
+///
+/// Reads continue while the source does not answer. The end is then one offset after the reader, so that it keeps waiting.
+pub(super) async fn raise_ends(
+    server: &KafkaServer,
+    isolation: IsolationLevel,
+    partitions: Vec<(Option<&Topic>, i32)>,
+    results: &mut [Result<Fetched, KafkaError>],
+) {
+    let mut wanted = Vec::new();
+    let mut at_end = Vec::new();
+    for ((topic, partition), result) in partitions.into_iter().zip(results) {
+        if let (Some(topic), Ok(fetched)) = (topic, result)
+            && topic.may_lack_forwarded_records()
+            && fetched.next_offset >= fetched.high_watermark
+        {
+            let timestamp = ListOffsetsRequest::LATEST;
+            wanted.push((topic, WantedOffset { partition, current_leader_epoch: -1, timestamp }));
+            at_end.push(fetched);
+        }
+    }
+
+    let answers = server.engines.source_offsets(&wanted, isolation).await;
+    for (fetched, answer) in at_end.into_iter().zip(answers) {
+        let end = answer.ok().and_then(|listed| u64::try_from(listed.offset).ok());
+        let end = Offset(end.unwrap_or(fetched.next_offset.0.saturating_add(1))).min(Offset::MAX);
+        fetched.end_offset = fetched.end_offset.max(end);
+        if isolation == IsolationLevel::ReadCommitted {
+            fetched.stable_offset = fetched.stable_offset.max(end);
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The queries of topics, which are counted.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use carnax_metadata_state::answer;
+use carnax_platform::rpc::Router;
+use carnax_rpc::{DescribeTopic, ListTopics};
+
+use super::{FakeMetadata, Inner, handler};
+
+impl FakeMetadata {
+    pub fn topic_queries(&self) -> u64 {
+        self.inner.topic_queries.load(Ordering::SeqCst)
+    }
+}
+
+pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
+    router
+        .unary(handler(inner, |inner: &Inner, request: &ListTopics| {
+            inner.topic_queries.fetch_add(1, Ordering::SeqCst);
+            inner.check_quorum()?;
+            answer::list_topics(&inner.log().state, request)
+        }))
+        .unary(handler(inner, |inner: &Inner, request: &DescribeTopic| {
+            inner.topic_queries.fetch_add(1, Ordering::SeqCst);
+            inner.check_quorum()?;
+            let mut topic = answer::describe_topic(&inner.log().state, request)?;
+            if inner.lacks_isolation.load(Ordering::SeqCst) {
+                topic.ends.clear();
+            }
+            Ok(topic)
+        }))
+}
