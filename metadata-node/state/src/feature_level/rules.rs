@@ -149,4 +149,9 @@ impl FeatureLevel {
     pub(crate) const ENQUEUE: Self = Self::V0_6;
     /// A table is due until its metadata file is right without the catalog, which the UUID in its name shows.
     pub(crate) const STANDALONE_METADATA: Self = Self::V0_6;
+
+    /// A once key also follows its job to an earlier time.
+    pub(crate) const KEYS_MOVE_EARLIER: Self = Self::V0_7;
+    /// A Kafka client without a member can commit offsets while a transaction has offsets of its group.
+    pub(crate) const COMMITS_BESIDE_TRANSACTIONS: Self = Self::V0_7;
 }

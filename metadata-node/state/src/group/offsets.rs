@@ -146,7 +146,10 @@ impl Groups {
         if let Some(group) = group.filter(|group| *only_if_empty && group.has_members()) {
             return Err(not_empty(name, group));
         }
-        if *only_if_empty {
+        // Only Kafka's commits have `past_end`. They do not tell a reset from the progress of a consumer with assigned
+        // partitions, so both are stored. A transaction cannot undo them, because they discard its offsets below.
+        let is_like_kafka = *past_end && at.level >= FeatureLevel::COMMITS_BESIDE_TRANSACTIONS;
+        if *only_if_empty && !is_like_kafka {
             self.pending.check_none(name)?;
         }
         if let Some((id, epoch)) = member {

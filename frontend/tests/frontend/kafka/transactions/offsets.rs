@@ -1,13 +1,16 @@
 //! Goal: group offsets move with the commit of their transaction, and the next owner of a partition waits for it.
 
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, ApiVersionsRequest, ConsumerGroupHeartbeatRequest, GroupId, JoinGroupRequest,
-    OffsetFetchRequest, TxnOffsetCommitRequest,
+    OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 
 use super::Protocol::{V1, V2};
@@ -101,6 +104,23 @@ async fn an_offset_is_unstable_until_its_transaction_ends() {
         Producer::open(&frontend, "x", protocol).await;
         assert_eq!(stage(&mut producer, "g", "a", 7).await, INVALID_PRODUCER_EPOCH);
     }
+}
+
+#[tokio::test]
+async fn a_consumer_with_assigned_partitions_commits_beside_the_transaction_of_another() {
+    let frontend = start_with_topics().await;
+    let mut producer = Producer::open(&frontend, "x", V2).await;
+    assert_eq!(stage(&mut producer, "g", "a", 4).await, 0);
+
+    let kafka = &mut KafkaClient::connect(&frontend).await;
+    let offset = OffsetCommitRequestPartition::default().with_committed_offset(7);
+    let topic = OffsetCommitRequestTopic::default().with_name(name("b")).with_partitions(vec![offset]);
+    let commit = OffsetCommitRequest::default().with_group_id(GroupId(text("g"))).with_topics(vec![topic]);
+    assert_eq!(kafka.call(8, &commit).await.topics[0].partitions[0].error_code, 0);
+
+    assert_eq!(producer.end(COMMIT).await, 0);
+    assert_eq!(committed(kafka, "a", 0, true).await, (0, 4));
+    assert_eq!(committed(kafka, "b", 0, true).await, (0, 7));
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
-use carnax_metadata_state::{Command, Outcome, Reply, answer};
+use carnax_metadata_state::{Command, FeatureLevel, Outcome, Reply, answer};
 use carnax_rpc::{
     ClassicPhase, CommitOffsets, CommittedNow, DeleteGroup, DescribeGroup, FetchOffsets, GroupDescription,
     GroupOffset, GroupOffsets, JoinGroup, KafkaJoin, OffsetCommit, StageOffsets,
@@ -160,6 +160,32 @@ fn a_group_with_pending_offsets_is_not_moved_by_appends_reset_deleted_or_expired
     assert_eq!(groups_later(&mut fixture), 1);
     fixture.finish(&producer, false);
     assert_eq!(groups_later(&mut fixture), 0);
+}
+
+#[test]
+fn kafka_commits_without_a_member_are_stored_beside_a_transaction_and_outlast_it() {
+    let mut fixture = Fixture::new();
+    let mut producer = fixture.start("a");
+    fixture.stage(&mut producer, &[(0, 1), (2, 1)]);
+    let commit = |partition, past_end| {
+        Command::CommitOffsets(CommitOffsets { only_if_empty: true, past_end, ..plain_commit(partition, 0) })
+    };
+    let raise = |fixture: &mut Fixture, to| {
+        fixture.cluster.apply(Command::RaiseLevel { to }).unwrap();
+        fixture.cluster.level = to;
+    };
+
+    raise(&mut fixture, FeatureLevel::V0_6);
+    assert_eq!(code(fixture.cluster.apply(commit(1, true))), ErrorCode::GroupNotEmpty);
+
+    raise(&mut fixture, FeatureLevel::V0_7);
+    assert_eq!(code(fixture.cluster.apply(commit(1, false))), ErrorCode::GroupNotEmpty, "a reset over HTTP");
+    fixture.cluster.apply(commit(1, true)).unwrap();
+    fixture.cluster.apply(commit(2, true)).unwrap();
+    assert_eq!(fixture.group_offsets(), (vec![(1, 0), (2, 0)], vec![0]));
+
+    fixture.finish(&producer, true);
+    assert_eq!(fixture.group_offsets(), (vec![(0, 1), (1, 0), (2, 0)], vec![]));
 }
 
 #[test]
