@@ -113,12 +113,22 @@ pub(crate) async fn keep_on_connection(
     numbers: &TransactionNumbers,
     coordinator: &mut Coordinator,
 ) {
-    // Without an answer, an EndTxn only has to be repeated.
-    if let Ok(id) = coordinator.key.parse()
-        && let Ok(known) = server.services.client.query(DescribeTransaction { id }).await
-    {
-        numbers.learn(TransactionStatus { pair: known.summary.pair, transaction: known.summary.transaction });
+    if let Ok(id) = coordinator.key.parse() {
+        match server.services.client.query(DescribeTransaction { id }).await {
+            Ok(known) => {
+                let (pair, transaction) = (known.summary.pair, known.summary.transaction);
+                numbers.learn(TransactionStatus { pair, transaction });
+            }
+            // kafkajs repeats this request, but not the EndTxn that would fail after it.
+            Err(problem) if problem.code.retryable() => {
+                *coordinator = refused(coordinator.key.clone(), no_coordinator(&problem, KAFKAJS_VERSION));
+                return;
+            }
+            // The id is new, or has expired.
+            Err(_) => {}
+        }
     }
+
     let (brokers, own) = (server.brokers.get().await, server.brokers.node_id());
     match brokers.nearest(own, &coordinator.key, None) {
         broker if broker.node_id == own => *coordinator = found(coordinator.key.clone(), broker),

@@ -94,6 +94,22 @@ async fn a_connection_that_asks_for_the_coordinator_can_end_only_the_transaction
 }
 
 #[tokio::test]
+async fn kafkajs_gets_no_coordinator_until_its_connection_can_end_the_transaction() {
+    let frontend = start_with_topics().await;
+    let mut producer = Producer::open(&frontend, "x", V1).await;
+    producer.send("a", "first").await;
+    let mut moved = producer.elsewhere(&frontend).await;
+    let find = FindCoordinatorRequest::default().with_key_type(1).with_key(producer.id.0.clone());
+
+    frontend.metadata.set_quorum_lost(true);
+    assert_eq!(moved.kafka.call(2, &find).await.error_code, COORDINATOR_NOT_AVAILABLE);
+
+    frontend.metadata.set_quorum_lost(false);
+    wait_until("a coordinator is found", async || moved.kafka.call(2, &find).await.error_code == 0).await;
+    assert_eq!(moved.end(COMMIT).await, 0);
+}
+
+#[tokio::test]
 async fn a_stopping_frontend_closes_the_connection_of_kafkajs_at_an_append_or_in_a_pause() {
     let mut frontend = start_with_topics().await;
     let mut busy = Producer::open(&frontend, "x", V1).await;
