@@ -15,12 +15,15 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// Shorter interruptions, such as an election or the restart of a node, are not logged.
 const GRACE: Duration = ClusterStatus::SILENCE_MAX;
 
-/// Logs changes, and tells the followers of a leader whether it has a quorum. Never returns.
+/// Logs changes, and tells the followers of a leader whether it has a quorum and commits its entries. Never returns.
 pub(crate) async fn run(observer: Observer, connections: Connections) {
     let mut reported = Reported::default();
     loop {
         let status = observer.status();
         observer.envelopes.set_lacks_quorum(status.live_leader == Err(NoLeader::NoMajority));
+        connections.stall.check(&observer.raft);
+        observer.envelopes.set_stalled(!connections.stall.duration().is_zero());
+
         for change in reported.changes(&status, Instant::now()) {
             log(change, &connections);
         }

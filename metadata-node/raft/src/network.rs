@@ -24,6 +24,7 @@ mod probe;
 mod read_index;
 mod server;
 mod snapshot;
+mod stall;
 pub(crate) mod takeover;
 mod wire;
 

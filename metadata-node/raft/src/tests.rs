@@ -9,5 +9,6 @@ mod log_size;
 mod older_copy;
 mod reachability;
 mod skipped_snapshot;
+mod stalls;
 mod stories;
 mod takeover;

@@ -20,6 +20,8 @@ use crate::local::deletion_pause::DeletionPause;
 
 /// Half of the time for which the leader waits for the health of a node.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most voters replace a leader that commits nothing sooner, if they can.
+const STALL_MAX: Duration = Duration::from_secs(10);
 
 impl Handle {
     pub(crate) async fn list_concerns(&self, _: ListConcerns) -> Result<ConcernList, Problem> {
@@ -159,6 +161,15 @@ impl Handle {
             );
             Concern::new(Kind::SlowDisk, problem, "check the load and the limits of its volume")
         });
-        snapshots.concerns(node).chain(slow_disk).chain(log_cut).collect()
+        let stalled_for = self.raft().stalled_for();
+        let stall = (stalled_for > STALL_MAX).then(|| {
+            let problem = format!(
+                "metadata node {node} leads, but no entry has reached a majority of the voters for {} s",
+                stalled_for.as_secs()
+            );
+            let remedy = "check their disks, and that the network between them carries large packets";
+            Concern::new(Kind::ReplicationLag, problem, remedy)
+        });
+        snapshots.concerns(node).chain(slow_disk).chain(stall).chain(log_cut).collect()
     }
 }

@@ -11,7 +11,7 @@ use carnax_platform::log_repeated;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_rpc::Call;
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkV2};
@@ -28,11 +28,13 @@ use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::{Heartbeat, ReadIndex, RequestPreVote, RequestVote, TransferLeader};
 use super::probe::{Port, probe};
+use super::stall::Stall;
 use super::{append, snapshot};
 use crate::log_store::Flushes;
 use crate::settings::RaftSettings;
 use crate::snapshot_store::{Snapshot, SnapshotData};
 use crate::types::{Peer, StoredMembership, Types, Vote};
+use crate::waits::Waits;
 
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +51,9 @@ pub(crate) struct Connections {
     pub(super) envelopes: Envelopes,
     pub(super) settings: Arc<RaftSettings>,
     pub(crate) detector: Detector,
+    pub(crate) stall: Stall,
+    /// The snapshots that this node is receiving or installing.
+    pub(super) incoming_snapshots: Waits,
     network: Arc<dyn Network>,
     channels: Arc<Mutex<BTreeMap<(NodeId, Kind), Channel>>>,
     /// The current membership: openraft keeps the client of a peer when the address of the peer changes.
@@ -78,6 +83,8 @@ impl Connections {
             members: Arc::default(),
             failures: Arc::default(),
             detector: Detector::new(Arc::clone(&settings), flushes),
+            stall: Stall::new(settings.write_timeout()),
+            incoming_snapshots: Waits::default(),
             settings,
             purge_floor: PurgeFloor::default(),
             snapshot_refused: Arc::default(),
@@ -247,7 +254,8 @@ impl RaftNetworkV2<Types> for PeerClient {
         }
         Box::pin(async move {
             let channel = self.channel(Kind::Append)?;
-            let Connections { envelopes, purge_floor, settings, .. } = self.connections.clone();
+            let Connections { envelopes, purge_floor, settings, stall, .. } = self.connections.clone();
+            let input = input.inspect(move |request| stall.record_sent(&request.entries));
             let follower = Follower { target: self.target, envelopes, purge_floor };
             append::stream(&channel, follower, input, settings.election_max, settings.write_timeout()).await
         })

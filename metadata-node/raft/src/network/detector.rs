@@ -20,8 +20,9 @@ const SYNCS_PER_STEP: u32 = 3;
 const DOUBLINGS_MAX: u32 = 3;
 /// One failed request can be due to a pause of this node.
 const FAILURES_MIN: u32 = 2;
-/// After a leader was silent, the silence of its successors does not count for this time. All machines may be overloaded.
-const SILENCE_BACKOFF: Duration = Duration::from_secs(20);
+/// After a leader was silent, the silence of its successors does not count before this many answers. The load of a leader may
+/// overwhelm each machine in turn.
+const RECOVERY_ANSWERS: u32 = 2;
 
 /// Clones share their observations.
 #[derive(Debug, Clone)]
@@ -42,8 +43,9 @@ struct Observed {
     last_round: u64,
     /// Whether the leader has sent and accepted nothing during the last check.
     is_silent: bool,
-    last_silent: Option<(Vote, Instant)>,
-    /// For how long an entry of this node had lacked its Raft commit at the last answer.
+    /// The last leader that was silent, and the number of answers since then.
+    last_silent: Option<(Vote, u32)>,
+    /// For how long an entry had lacked its Raft commit at the last answer.
     uncommitted_for: Duration,
     /// The leader that this node last tried to replace.
     standing_against: Option<Vote>,
@@ -68,7 +70,8 @@ impl Detector {
     pub(super) fn record_answer(&self, uncommitted_for: Duration) {
         self.record_progress();
         let mut observed = self.lock();
-        *observed = Observed { rounds: 0, uncommitted_for, ..*observed };
+        let last_silent = observed.last_silent.map(|(leader, answers)| (leader, answers.saturating_add(1)));
+        *observed = Observed { rounds: 0, last_silent, uncommitted_for, ..*observed };
     }
 
     pub(super) fn record_failure(&self) {
@@ -100,11 +103,12 @@ impl Detector {
 
     pub(super) fn set_silent(&self, leader: Vote, is_silent: bool) {
         let mut observed = self.lock();
-        let backs_off =
-            observed.last_silent.is_some_and(|(other, at)| other != leader && at.elapsed() < SILENCE_BACKOFF);
+        let backs_off = observed
+            .last_silent
+            .is_some_and(|(other, answers)| other != leader && answers < RECOVERY_ANSWERS);
         observed.is_silent = is_silent && !backs_off;
         if observed.is_silent {
-            observed.last_silent = Some((leader, Instant::now()));
+            observed.last_silent = Some((leader, 0));
         }
     }
 
@@ -193,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn neither_a_pause_of_the_follower_nor_a_second_silence_condemns_a_leader() {
+    async fn neither_a_pause_of_the_follower_nor_an_early_silence_condemns_a_leader() {
         let detector = detector();
         advance(Duration::from_secs(60)).await;
         let after_failures = [(); 2].map(|()| {
@@ -208,7 +212,12 @@ mod tests {
             detector.gets_no_answer()
         };
         assert_eq!([1, 2].map(after_silence), [true, false]);
-        advance(SILENCE_BACKOFF).await;
-        assert!(after_silence(2));
+        for term in 2..7 {
+            detector.record_answer(Duration::ZERO);
+            assert!(
+                after_silence(term),
+                "a successor that has served is replaced as quickly as the first leader"
+            );
+        }
     }
 }

@@ -38,6 +38,9 @@ pub(super) struct Envelope<T> {
     /// Whether the sender leads, but most voters do not answer it; never set by older versions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_quorum: bool,
+    /// Whether the sender leads, but its entries get no Raft commit; never set by older versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_stalled: bool,
     /// The last entry that the process of the sender has skipped; never set by older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     skipped: Option<LogIndex>,
@@ -63,6 +66,7 @@ pub struct PeerClock {
 struct Heard {
     clock: PeerClock,
     lacks_quorum: bool,
+    is_stalled: bool,
     led_at: Option<Duration>,
 }
 
@@ -76,6 +80,7 @@ pub(crate) struct Envelopes {
     peers: Arc<Mutex<BTreeMap<NodeId, Heard>>>,
     disk: Arc<Mutex<Option<DiskUsage>>>,
     lacks_quorum: Arc<AtomicBool>,
+    is_stalled: Arc<AtomicBool>,
     skips: Skips,
 }
 
@@ -90,6 +95,7 @@ impl Envelopes {
             peers: Arc::default(),
             disk: Arc::default(),
             lacks_quorum: Arc::default(),
+            is_stalled: Arc::default(),
             skips: Skips::default(),
         }
     }
@@ -113,6 +119,7 @@ impl Envelopes {
             level_max,
             disk: self.disk(),
             lacks_quorum,
+            is_stalled: self.is_stalled.load(Ordering::Relaxed),
             skipped: self.skips.last_skipped(),
             body,
         }
@@ -121,6 +128,16 @@ impl Envelopes {
     /// Sets whether this node leads without a quorum. Its remaining followers cannot tell by themselves.
     pub(crate) fn set_lacks_quorum(&self, lacks_quorum: bool) {
         self.lacks_quorum.store(lacks_quorum, Ordering::Relaxed);
+    }
+
+    /// Sets whether this node leads, but its entries get no Raft commit.
+    pub(crate) fn set_stalled(&self, is_stalled: bool) {
+        self.is_stalled.store(is_stalled, Ordering::Relaxed);
+    }
+
+    /// Whether the last message of a peer says that it is [stalled](Self::set_stalled).
+    pub(super) fn is_stalled(&self, peer: NodeId) -> bool {
+        self.peers().get(&peer).is_some_and(|heard| heard.is_stalled)
     }
 
     /// Sets the disk usage that this node reports to its peers.
@@ -163,7 +180,8 @@ impl Envelopes {
         let clock = PeerClock { wall: envelope.wall, heard_at, level_max, disk: envelope.disk };
         let mut peers = self.peers();
         let led_at = peers.get(&envelope.from).and_then(|before| before.led_at);
-        peers.insert(envelope.from, Heard { clock, lacks_quorum: envelope.lacks_quorum, led_at });
+        let Envelope { lacks_quorum, is_stalled, .. } = envelope;
+        peers.insert(envelope.from, Heard { clock, lacks_quorum, is_stalled, led_at });
         drop(peers);
         Ok((envelope.from, envelope.body))
     }

@@ -9,6 +9,7 @@ use carnax_core::id::{LogIndex, NodeId};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::{RequestStream, Router};
 use carnax_rpc::Call;
+use futures::FutureExt as _;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest};
@@ -57,7 +58,9 @@ pub(crate) fn router(
         })
         .bidirectional::<SendSnapshot, _, _>(move |parts| {
             let calls = Calls::clone(&install);
+            let incoming = calls.connections.incoming_snapshots.begin();
             let answer = snapshot::receive(calls.raft, calls.connections.envelopes, store.clone(), parts);
+            let answer = answer.inspect(|_| drop(incoming));
             let answer = stream::once(answer).take_until(calls.stop.cancelled_owned());
             async move { Ok(answer.boxed()) }
         })

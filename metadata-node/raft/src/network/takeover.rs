@@ -5,6 +5,7 @@
 //! | the leader's port refuses it | no delay |
 //! | heartbeats are missing, and the port is silent | about 1.4 s |
 //! | the leader returns no read index, or commits nothing | 3 to 4 s, and longer with slow disks |
+//! | the leader reports a [stall](super::stall), and none of its entries arrive | 4 to 6 s, and longer with slow disks |
 //!
 //! A false detection costs one election and nothing else, because no read or write relies on a lease.
 //!
@@ -63,6 +64,7 @@ pub(crate) async fn run(raft: Raft, connections: Connections) {
 async fn ask_for_proofs(raft: &Raft, connections: &Connections, vote: Vote) {
     let Connections { settings, detector, .. } = connections;
     let mut uncommitted: Option<(u64, Instant)> = None;
+    let mut unchanged_log: Option<(Option<LogId>, Instant)> = None;
     loop {
         let committed = match other_leader(raft) {
             Some((leader, address)) => {
@@ -81,7 +83,17 @@ async fn ask_for_proofs(raft: &Raft, connections: &Connections, vote: Vote) {
         let newest =
             last_log(raft).filter(|id| id.leader_id == vote.leader_id).map(|id| (id.index, Instant::now()));
         uncommitted = uncommitted.into_iter().chain(newest).find(|(index, _)| *index > committed);
-        detector.record_answer(uncommitted.map_or(Duration::ZERO, |(_, since)| since.elapsed()));
+
+        // Only the leader knows of entries that reach no follower. A follower that is catching up has no reason to replace it.
+        let log = last_log(raft);
+        let is_waiting = connections.envelopes.is_stalled(NodeId(vote.leader_id.node_id))
+            && connections.incoming_snapshots.stalled_for().is_none();
+        unchanged_log = unchanged_log.filter(|(before, _)| *before == log);
+        unchanged_log = is_waiting.then(|| unchanged_log.unwrap_or((log, Instant::now())));
+
+        let uncommitted_for = uncommitted.map(|(_, since)| since.elapsed());
+        let missing_for = unchanged_log.map(|(_, since)| since.elapsed());
+        detector.record_answer(uncommitted_for.max(missing_for).unwrap_or_default());
         sleep(settings.election_min).await;
     }
 }

@@ -33,6 +33,11 @@ impl RaftNode {
         self.0.observer.flushes.lasting_slowness()
     }
 
+    /// For how long this node has led without a Raft commit for its waiting entries.
+    pub fn stalled_for(&self) -> Duration {
+        self.0.connections.stall.duration()
+    }
+
     /// The voters that do not answer a new connection of this node within `timeout`.
     pub async fn unreached_voters(&self, timeout: Duration) -> Vec<NodeId> {
         let mut others = self.status().members;

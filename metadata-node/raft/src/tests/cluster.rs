@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -153,6 +153,11 @@ impl TestNode {
         self.network.link.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
     }
 
+    /// Lets each connection of the node hang at its first packet above this size, as with a wrong MTU.
+    pub(super) fn drop_packets_above(&self, bytes: usize) {
+        self.network.link.packet_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
     /// Delays everything that the node sends and receives.
     pub(super) fn delay(&self, delay: Duration) {
         *self.network.link.delay.lock().unwrap() = delay;
@@ -263,6 +268,8 @@ struct TestNetwork {
 struct Link {
     /// 0 for no limit.
     bytes_per_second: AtomicU64,
+    /// 0 for no limit.
+    packet_bytes_max: AtomicUsize,
     delay: Mutex<Duration>,
 }
 
@@ -324,6 +331,10 @@ async fn copy(
         let mut buffer = vec![0; 64 * 1024];
         loop {
             let read = from.read(&mut buffer).await?;
+            if (1..read).contains(&link.packet_bytes_max.load(Ordering::Relaxed)) {
+                std::future::pending::<()>().await;
+            }
+
             let arrival = Instant::now() + *link.delay.lock().unwrap();
             if read == 0 || sent.send((arrival, buffer[..read].to_vec())).await.is_err() {
                 return io::Result::Ok(());
