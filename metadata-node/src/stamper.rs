@@ -34,7 +34,7 @@ impl Stamper {
         let mut shared = self.lock();
         let own = self.own_clocks();
         if applied > shared.applied && (!leads || applied > shared.log_clock.stamp(own)) {
-            shared.log_clock = LogClock::start(applied, own.monotonic);
+            shared.log_clock.restart(applied, own.monotonic);
         }
         shared.applied = shared.applied.max(applied);
     }

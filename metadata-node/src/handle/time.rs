@@ -14,8 +14,8 @@ use carnax_rpc::concern::ClockOffset;
 use tokio::time::Instant;
 
 use super::{DEADLINE, Handle, NO_TIME};
-use crate::local::deletion_pause::{DeletionPause, ERROR_MIN};
-use crate::local::log_clock::{CONFIRMATION, OwnClocks, Votes, voters_for_time};
+use crate::local::deletion_pause::DeletionPause;
+use crate::local::log_clock::{CONFIRMATION, LARGE_STEP, OwnClocks, Votes, voters_for_time};
 use crate::stamper::Stamper;
 
 /// The clock of a peer is ignored if the peer was not heard for this long.
@@ -67,23 +67,22 @@ impl Handle {
         let voters = status.members.iter().filter(|member| member.voter).count();
         let voters = voters_for_time(recorded.appends_open, wanted.unwrap_or(recorded.voters_wanted), voters);
         // Only a leader that has applied its log knows that it is alone, and whether deletions are paused.
-        let is_informed = informed_term == status.leadership.term;
-        if voters <= 1 && !(leads && is_informed) {
+        let is_informed = leads && informed_term == status.leadership.term;
+        if voters <= 1 && !is_informed {
             return;
         }
 
         let votes = status.members.iter().any(|member| member.voter && member.node == status.node);
-        let needs_pause = voters == 1 && view.state.feature_level() >= Some(FeatureLevel::DELETION_PAUSE);
+        let needs_pause = view.state.feature_level() >= Some(FeatureLevel::DELETION_PAUSE);
         let pause = DeletionPause::of(&view.state);
         let (from, to) = self.stamper().with(|clock, own| {
             let mut clocks = self.peer_clocks(&status, own);
             clocks.extend(votes.then_some(own.wall));
             let from = clock.stamp(own);
             clock.compare(own, Votes { clocks: &clocks, voters }, |step| {
-                !needs_pause
-                    || step < ERROR_MIN
-                    || !is_time_known(from)
-                    || pause.covers(from.saturating_add(step))
+                let is_safe = !needs_pause || !is_time_known(from) || pause.covers(from.saturating_add(step));
+                // A follower that made a large step would bring it into the log when it is elected.
+                step < LARGE_STEP || (is_informed && is_safe)
             });
             (from, clock.stamp(own))
         });

@@ -12,10 +12,10 @@ use carnax_platform::quantity::describe_duration;
 use carnax_rpc::AlterSettings;
 use carnax_rpc::concern::{Concern, Kind};
 
-use super::log_clock::distance;
+use super::log_clock::{LARGE_STEP, distance};
 
 /// A smaller error of log time pauses nothing.
-pub(crate) const ERROR_MIN: Duration = Duration::from_secs(60 * 60);
+const ERROR_MIN: Duration = LARGE_STEP;
 /// A pause takes one part in this many of its jump, so that a laptop that sleeps every night still deletes.
 const JUMP_PARTS: u32 = 24;
 const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -39,7 +39,7 @@ impl DeletionPause {
         Self { at: state.deletions_paused_at(), until: state.deletions_paused_until() }
     }
 
-    /// The pause that must be stored before a single node lets log time jump.
+    /// The pause that must be stored before the leader lets log time jump.
     pub(crate) fn for_jump(self, now: Timestamp, jump: Duration) -> Self {
         // A restore to that time must not include the entry that stores the pause.
         let before = now.saturating_sub(Duration::from_millis(1));
@@ -86,7 +86,7 @@ impl DeletionPause {
     pub(crate) fn describe(self, now: Timestamp) -> Option<Concern> {
         let (at, until) = self.at.zip(self.until)?;
         let problem = format!(
-            "deletions are paused for another {}, in case the clock of the metadata node has jumped: the last \
+            "deletions are paused for another {}, in case log time has followed a wrong clock: the last \
              trusted time is {:.3}, and log time is {} later",
             describe_duration(until.since(now)),
             Utc(at),

@@ -9,6 +9,7 @@
 //!
 //! A majority of the clocks has reached `earliest`, and a majority has not passed `latest`. Each majority contains a right
 //! clock, so no correction leads away from the right time. If all clocks of an odd number are known, both are the median.
+//! A large step also needs all known clocks, because a majority can share one wrong time server.
 //!
 //! Pure: clocks are passed as arguments.
 //!
@@ -26,6 +27,8 @@ use carnax_rpc::concern::ClockOffset;
 
 /// A difference must last this long before log time follows it.
 pub(crate) const CONFIRMATION: Duration = Duration::from_secs(3);
+/// A step of this size cannot come from drift: either log time has stood still, or clocks are wrong.
+pub(crate) const LARGE_STEP: Duration = Duration::from_secs(60 * 60);
 /// A step up to this size needs no confirmation.
 const SMALL_STEP: Duration = Duration::from_secs(1);
 /// The clock of a peer seems late by the latency of its message. Up to this much, it counts as equal to our own.
@@ -44,6 +47,8 @@ pub(crate) struct LogClock {
     last: Timestamp,
     /// Whether it has agreed with a majority since its start. Before that, it is expected to be behind.
     is_set: bool,
+    /// Whether it has ever been set in this process, so that it does not count from before a downtime.
+    was_set: bool,
     behind: Difference,
     ahead: Difference,
     /// This node's clocks at the last comparison, unless that lacked a majority.
@@ -84,10 +89,16 @@ impl LogClock {
             counted_at: monotonic,
             last,
             is_set: false,
+            was_set: false,
             behind: Difference::default(),
             ahead: Difference::default(),
             compared: None,
         }
+    }
+
+    /// Starts again at the log time of a later entry.
+    pub(crate) fn restart(&mut self, last: Timestamp, monotonic: Duration) {
+        *self = Self { was_set: self.was_set, ..Self::start(last, monotonic) };
     }
 
     /// The time of the next command. Never decreases.
@@ -112,7 +123,12 @@ impl LogClock {
             is_time_known(counted) || latest.since(*earliest) <= limits::CLOCK_AHEAD_MAX
         });
         self.compared = bounds.map(|_| own);
-        let (earliest, latest) = bounds.unwrap_or((counted, counted));
+        let (mut earliest, latest) = bounds.unwrap_or((counted, counted));
+        // A step can never be undone. If a clock still agrees with log time, that has probably not stood still.
+        if self.was_set && earliest.since(counted) >= LARGE_STEP {
+            earliest = votes.latest_near(counted).unwrap_or(earliest);
+        }
+
         self.ahead.update(counted.since(latest).saturating_sub(PRECISION / 2), own.monotonic);
         self.behind.update(earliest.since(counted), own.monotonic);
         if !self.is_set || self.behind.current <= SMALL_STEP {
@@ -126,6 +142,7 @@ impl LogClock {
         }
         self.is_set |=
             bounds.is_some() && self.behind.current.is_zero() && latest.since(earliest) <= SMALL_STEP;
+        self.was_set |= self.is_set;
     }
 
     /// The step that the last comparison was not allowed to make.
@@ -172,6 +189,11 @@ impl Votes<'_> {
         clocks.sort_unstable();
         let minority = self.voters / 2;
         Some((*clocks.iter().nth_back(minority)?, *clocks.get(minority)?))
+    }
+
+    /// The latest clock that differs from `time` by less than a large step.
+    fn latest_near(self, time: Timestamp) -> Option<Timestamp> {
+        self.clocks.iter().copied().filter(|clock| distance(*clock, time) < LARGE_STEP).max()
     }
 }
 

@@ -1,4 +1,4 @@
-//! One wrong clock deletes nothing. Among three nodes it is only named, and a single node pauses its deletions.
+//! Wrong clocks delete nothing. While one clock is right, they are only named. Otherwise, the cluster pauses its deletions.
 
 use std::time::{Duration, Instant};
 
@@ -108,4 +108,69 @@ async fn a_wrong_clock_among_three_is_named_and_expires_no_token() {
         cluster.set_clock_error(node, 0);
         until("health", async || clock_concerns(&cluster).await.is_empty()).await;
     }
+}
+
+/// A cluster with records and a deleted topic, both of which a month would expire.
+async fn three_nodes_with_data() -> TestCluster {
+    let cluster = TestCluster::start(3).await;
+    Writer::open(&cluster, "t").await.commit(&cluster).await;
+    Writer::open(&cluster, "deleted").await.commit(&cluster).await;
+    cluster.call(DeleteTopic { topic: topic("deleted") }).await.unwrap();
+    cluster
+}
+
+async fn until_concern(cluster: &TestCluster, text: &str) {
+    until(text, async || clock_concerns(cluster).await.contains(text)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_wrong_clocks_among_three_are_named_and_move_nothing() {
+    let mut cluster = three_nodes_with_data().await;
+    let leader = cluster.leader().await;
+    let wrong = [leader, (leader + 1) % 3];
+    for node in wrong {
+        cluster.set_clock_error(node, 30 * DAY);
+    }
+    for node in wrong {
+        until_concern(&cluster, &format!("{} is 30 days ahead", cluster.addresses()[node])).await;
+    }
+    assert_eq!(days_ahead(&cluster).await, 0);
+
+    // The wrong follower has heard only wrong clocks, and may now be elected.
+    cluster.stop_node(leader).await;
+    assert_eq!(days_ahead(&cluster).await, 0);
+    assert_eq!(kept(&cluster).await, [true; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_that_follow_a_short_jump_delete_nothing() {
+    let mut cluster = three_nodes_with_data().await;
+    (0..3).for_each(|node| cluster.set_clock_error(node, 30 * DAY));
+    until("the step", async || days_ahead(&cluster).await == 30).await;
+    until_concern(&cluster, "deletions are paused").await;
+
+    (0..3).for_each(|node| cluster.set_clock_error(node, 0));
+    let leader = cluster.leader().await;
+    cluster.stop_node(leader).await;
+    until_concern(&cluster, "log time is 30 days ahead").await;
+    assert_eq!(kept(&cluster).await, [true; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_that_start_a_month_later_delete_nothing_until_the_operator_confirms_it() {
+    let mut cluster = three_nodes_with_data().await;
+    for node in 0..3 {
+        cluster.stop_node(node).await;
+    }
+    for node in 0..3 {
+        cluster.set_clock_error(node, 30 * DAY);
+        cluster.start_node(node);
+    }
+    until("the step", async || days_ahead(&cluster).await == 30).await;
+    until_concern(&cluster, "deletions are paused").await;
+    assert_eq!(kept(&cluster).await, [true; 2]);
+
+    let entries = [("delete.paused.until.ms".to_owned(), Some("0".to_owned()))].into();
+    cluster.call(AlterSettings { entries }).await.unwrap();
+    until("the deletions", async || kept(&cluster).await == [false; 2]).await;
 }

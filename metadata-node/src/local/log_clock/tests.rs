@@ -112,6 +112,23 @@ fn log_time_follows_a_lasting_jump_and_returns_slowly() {
 }
 
 #[test]
+fn a_large_step_waits_for_each_known_clock() {
+    for errors in [[0, DAY, DAY], [DAY, 0, DAY], [DAY, -20_000, 2 * DAY]] {
+        let mut node = Node::new(3, 0);
+        node.after(0, &[0; 3]);
+        for _ in 0..100 {
+            assert_eq!(node.after(1_000, &errors), 0);
+            assert_eq!((node.clock.is_behind(), node.clock.ahead()), (false, Some(Duration::ZERO)));
+        }
+
+        // As a follower does after each entry.
+        node.clock.restart(Timestamp::from_millis(TODAY + 100_000), Duration::from_secs(100));
+        assert_eq!(node.after(1_000, &errors), 0);
+        assert_eq!(node.after(1_000, &[DAY; 2]), DAY);
+    }
+}
+
+#[test]
 fn a_new_cluster_has_no_time_until_a_majority_agrees() {
     let mut node = Node::new(voters_for_time(false, 3, 1), -TODAY);
     assert_eq!(node.after(1, &[-DAY]), -TODAY);
