@@ -41,7 +41,7 @@ prerequisites() {
     acceptance) [[ -n ${CARNAX_BIN_DIR:-} ]] || echo build ;;
     external-tests | suites) echo installation; [[ -n ${CARNAX_BIN_DIR:-} ]] || echo build ;;
     typescript | sdks | jobs | installs | released-programs) echo typescript-build ;;
-    kafka | cdc | benchmark) echo kafka-clients ;;
+    kafka | cdc | benchmark | default-clients) echo kafka-clients ;;
     standby) echo typescript-build; ! is_long || echo kafka-clients ;;
     serverless) ! is_long || echo typescript-build ;;
     identity | mirrors) ! is_long || echo kafka-clients ;;

@@ -230,6 +230,13 @@ def test_shapes(case: str) -> None:
     run("testing/shapes/main.py", PROGRAMS, *case.split(), seconds=7200)
 
 
+def test_default_clients() -> None:
+    """Counts the uploads and small appends of default Java and librdkafka producers, after the savings are spent."""
+    need_modules(*KAFKA_CLIENTS, "botocore")
+    need_clients("java")
+    run("testing/acceptance/benchmark/default_clients.py", PROGRAMS)
+
+
 def test_schemas() -> None:
     """Tests the schema registry with real serializers."""
     run("testing/schemas/run.sh")
@@ -441,6 +448,18 @@ def test_apache_kafka() -> None:
         leave_out("no package registry has Apache Kafka: download it, and set CARNAX_KAFKA_DIR", needs_internet=True)
     need_clients("python", "java")
     run("testing/mirrors/run.sh", "--kafka", os.environ["CARNAX_KAFKA_DIR"], "--brokers", "3")
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_beside_kafka() -> None:
+    """Runs every workload of the benchmark beside the Apache Kafka in CARNAX_KAFKA_DIR briefly. It needs --long."""
+    need_modules(*KAFKA_CLIENTS, "botocore")
+    need_programs("javac")
+    if "CARNAX_KAFKA_DIR" not in os.environ:
+        leave_out("no package registry has Apache Kafka: download it, and set CARNAX_KAFKA_DIR", needs_internet=True)
+    brief = ["--seconds", "3", "--warm-up", "1", "--cluster-warm-up", "10", "--backlog-mb", "10", "--deadline", "120"]
+    run("testing/acceptance/benchmark/beside_kafka.py", os.environ["CARNAX_KAFKA_DIR"], PROGRAMS, *brief)
 
 
 @pytest.mark.long

@@ -1,0 +1,1 @@
+"""Runs the same Kafka clients on Apache Kafka and on Carnax."""

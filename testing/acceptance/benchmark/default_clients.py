@@ -1,0 +1,73 @@
+"""Goal: with the savings spent, the appends of default Kafka clients take the cheaper way, and are stored once.
+
+Method: runs workloads of beside_kafka.py briefly on one frontend, without Apache Kafka, and counts uploads and inline bytes.
+"""
+
+import argparse
+import dataclasses
+import pathlib
+
+from clients import installed
+from cluster import PUTS_PER_SECOND
+from comparison import systems
+from comparison.workloads import LARGE_BATCHES, Options, Producers, Result
+
+# A writer that waits would otherwise need one upload for each 80 kB, or for less.
+INLINE_BYTES_PER_UPLOAD_MIN = 1_000_000
+INLINE_SEGMENT_BYTES_MAX = 128 * 1_024
+# The first requests of a producer are small, and the budget grows while the counters are read.
+SPARE_UPLOADS = 3
+
+
+def is_inline(result: Result) -> bool:
+    return result.growth["uploads"] <= SPARE_UPLOADS + result.growth["inline"] / INLINE_BYTES_PER_UPLOAD_MIN
+
+
+def has_large_uploads(result: Result) -> bool:
+    uploaded_bytes = result.growth["appended"] - result.growth["inline"]
+    return uploaded_bytes > result.growth["inline"] and result.growth["uploads"] <= SPARE_UPLOADS + uploaded_bytes / INLINE_SEGMENT_BYTES_MAX
+
+
+def shares_uploads(result: Result) -> bool:
+    """Twice the PUT budget, because larger segments cost less, and the budget for small appends pays for some."""
+    return result.growth["uploads"] <= SPARE_UPLOADS + 2 * PUTS_PER_SECOND * result.growth["seconds"]
+
+
+def is_uploaded_within_budget(result: Result) -> bool:
+    return result.growth["inline"] == 0 and shares_uploads(result)
+
+
+CASES = [
+    ("Java at full speed", "quorum", Producers(), is_inline),
+    ("Java at 1,000 records per second", "quorum", Producers(rate=1_000), is_inline),
+    ("Java with large batches", "quorum", Producers(settings=LARGE_BATCHES), has_large_uploads),
+    ("librdkafka at 1,000 records per second", "quorum", Producers(rate=1_000, is_librdkafka=True), shares_uploads),
+    ("Java at full speed", "bucket", Producers(), is_uploaded_within_budget),
+]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", type=pathlib.Path, help="folder with the servers and carnax")
+    parser.add_argument("--store", type=pathlib.Path, help="carnax-s3-test-server, if it is not in that folder")
+    arguments = parser.parse_args()
+    programs = arguments.programs.resolve()
+    # By then, a frontend has used the small appends that it has saved.
+    options = Options(installed("java") / "4.3", seconds=2, warm_up=0, records_min=3_000)
+
+    failures = []
+    with systems.carnax(programs, arguments.store or programs / "carnax-s3-test-server", frontends=1) as carnax:
+        for name, durability, workload, is_expected in CASES:
+            carnax.choose(durability)
+            result = workload(carnax, options if durability == "quorum" else dataclasses.replace(options, records_min=1))
+            carnax.delete_topics()
+
+            counts = "{uploads:.0f} uploads in {seconds:.1f} s, {inline:,.0f} of {appended:,.0f} bytes inline".format_map(result.growth)
+            print(f"{'ok' if is_expected(result) else 'FAILED'}: {name}, {durability}: {counts}", flush=True)
+            if not is_expected(result):
+                failures.append(f"{name}, {durability}: expected {is_expected.__name__}")
+        assert not failures, "; ".join(failures)
+
+
+if __name__ == "__main__":
+    main()
