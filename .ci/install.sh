@@ -44,7 +44,7 @@ install_conda() {
   done
 }
 
-# A mirror of Terraform's provider, so that no suite downloads it. The tests of upgrades need the version of the last release.
+# A mirror of Terraform's provider, so that no suite downloads it. The suite `deployments` upgrades from release 0.5, which needs version 5.
 install_providers() {
   has micromamba || return 0
   local mirror=$tools/mirror version package file

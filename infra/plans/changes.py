@@ -28,9 +28,6 @@ from models import Json
 INFRA = Path(__file__).resolve().parent.parent
 NODE = 'module.metadata_cluster.aws_instance.node["{}"]'
 SCHEDULE = 'module.frontend_lambda.aws_cloudwatch_event_rule.schedule["maintenance"]'
-# Up to version 0.5, it allowed direct invocations.
-OLD_PERMISSION = 'module.frontend_lambda.aws_lambda_permission.public_invoke["http-tokens"]'
-NEW_PERMISSION = 'module.frontend_lambda.aws_lambda_permission.invoke_through_url["http-tokens"]'
 BUCKET_POLICY = "module.storage.aws_s3_bucket_policy.log[0]"
 DEADLINE_SECONDS = 1200
 
@@ -211,14 +208,10 @@ def check_release(workspace: Workspace) -> None:
     workspace.use_current()
     upgrade = workspace.plan({"carnax_version": "0"})
     for address, change in changes_of(upgrade).items():
-        assert "delete" not in change["actions"] or address == OLD_PERMISSION, f"the upgrade deletes {address}"
+        assert "delete" not in change["actions"], f"the upgrade deletes {address}"
         assert ".aws_s3_bucket_policy." not in address or change["actions"] == ["no-op"], "the upgrade changes the policy of the bucket"
         assert ".aws_instance." not in address or change["actions"] == ["no-op"], f"the upgrade changes {address}"
     assert warnings_of(upgrade) == {"nodes_are_current"}, warnings_of(upgrade)
-    # Converts the state. Otherwise a plan with targets cannot be shown, because the other resources have the schemas of the old provider.
-    workspace.terraform("apply", "-refresh-only", "-auto-approve")
-    first_step = changes_of(workspace.plan({}, f"-target={NEW_PERMISSION}"))
-    assert NEW_PERMISSION in first_step and OLD_PERMISSION not in first_step, "the public URL would refuse requests during the upgrade"
 
     replacement = workspace.plan({}, *(f"-replace={NODE.format(node)}" for node in (1, 2, 3)))
     assert NODE.format(2) in unsafe_changes(replacement), "the script would replace all nodes"

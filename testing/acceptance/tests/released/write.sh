@@ -150,6 +150,33 @@ later=$(call GET /v1/topics/later | jq --raw-output .topic_id)
 "$carnax" queue cancel reminders "$later-0-1" >>"$scratch/log"
 "$carnax" queue reschedule reminders "$later-0-2" --at 3d >>"$scratch/log"
 
+# Of three jobs with once keys, one has a dead letter, one is redriven from its letter, and one has ended with its key.
+for topic in mail mail-dead urgent-mail; do
+  change PUT "/v1/topics/$topic" '{"partitions":1,"config":{"retention.ms":"-1"}}'
+done
+change PUT /v1/queues/mailer '{"topics":["mail"],"config":{"dead.letter.topic":"mail-dead"}}'
+for query in dead 'redriven&once_ms=0' 'ended&once_ms=0'; do
+  change POST "/v1/topics/mail/records?once=$query" '{"records":[{"value":"'"${query%&*}"'"}]}'
+done
+settlement=$(call POST /v1/queues/mailer/receive '{"max":3}' | jq '.messages | {reject: [.[0].receipt, .[1].receipt], ack: [.[2].receipt]}')
+change POST /v1/queues/mailer/settle "$settlement"
+change GET '/v1/topics/mail-dead/partitions/0/records?offset=1&wait_ms=20000'
+mail=$(call GET /v1/topics/mail | jq --raw-output .topic_id)
+"$carnax" queue redrive mailer --message "$mail-0-1" >>"$scratch/log"
+# The queue keeps its default topic.
+change PUT /v1/queues/mailer '{"topics":["mail","urgent-mail"],"config":{"dead.letter.topic":"mail-dead"}}'
+
+# A temporary producer writes to a topic that is then deleted, and returns under another name.
+change PUT /v1/topics/gone '{"partitions":1,"config":{"retention.ms":"-1"}}'
+"$carnax" produce gone <<<"recovered" >>"$scratch/log" 2>&1
+change DELETE /v1/topics/gone
+"$carnax" topic undelete gone --as returned </dev/null >>"$scratch/log"
+
+# The key index of this table has hashes that include the partition.
+change PUT /v1/topics/stock '{"partitions":2,"config":{"cleanup.policy":"compact","table.mode":"columns"}}'
+change POST /v1/topics/stock/records "$(jq --null-input '{records: [range(8) | {key: "1000\(. % 6)", value: {count: .} | tojson}]}')"
+change GET /iceberg/v1/namespaces/topics/tables/stock
+
 for job in merge compact_keys page_out collect_dead; do
   until has_finished "$job"; do sleep 0.2; done
 done
@@ -160,7 +187,7 @@ change POST /v1/topics/small/records '{"records":[{"value":"small"}]}'
 for topic in codecs bytes table many kafka small paid orders changes; do
   record GET "/v1/topics/$topic"
 done
-for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/{0,1} many/partitions/0 {kafka,small,paid,dead,later,people}/partitions/0; do
+for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/{0,1} many/partitions/0 {kafka,small,paid,dead,later,people,returned}/partitions/0; do
   record GET "/v1/topics/$partition/records?at=earliest&max_records=1000&encoding=base64"
 done
 record GET /v1/topics/bytes/partitions/0/fencing-token
@@ -174,7 +201,7 @@ FILTER='del(.open_ms, .producer_id)' record GET /v1/transactions/payer
 FILTER='del(.oldest_age_ms)' record GET /v1/queues/work
 record GET /registry/subjects/orders-value/versions/1
 record GET '/v1/topics/orders/partitions/0/records?at=earliest&encoding=schema'
-for table in orders changes; do
+for table in orders changes stock; do
   FILTER='{metadata: .metadata | {"table-uuid", schemas, snapshots: [.snapshots[] | {summary}]}}' \
     record GET "/iceberg/v1/namespaces/topics/tables/$table"
 done
@@ -183,6 +210,18 @@ for offset in 1 2; do
   record GET "/v1/queues/reminders/messages/$later-0-$offset"
 done
 record POST '/v1/topics/later/records?once=moved' '{"records":[{"value":"a duplicate"}]}'
+# Its status depends on the recent calls of workers, which are not stored.
+FILTER='del(.oldest_age_ms, .status)' record GET /v1/queues/mailer
+record GET '/v1/queues/mailer/messages?state=dead'
+for offset in 0 1 2; do
+  record GET "/v1/queues/mailer/messages/$mail-0-$offset"
+done
+for key in dead redriven ended; do
+  record GET "/v1/queues/mailer/messages?once=$key"
+done
+for key in dead redriven; do
+  record POST "/v1/topics/mail/records?once=$key" '{"records":[{"value":"a duplicate"}]}'
+done
 record GET /v1/disabled-principals
 record GET /v1/deleted-topics
 record GET /v1/users
