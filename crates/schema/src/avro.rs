@@ -57,6 +57,7 @@ impl Avro {
             name: self.name.clone(),
             kind: self.kind.clone(),
             value: decode::decode(&self.graph, bytes, false)?,
+            omission: None,
         })
     }
 
@@ -65,6 +66,7 @@ impl Avro {
             name: decode::root_branch(&self.graph, bytes).map_or_else(|| self.name.clone(), Arc::from),
             kind: self.kind.clone(),
             value: decode::decode(&self.graph, bytes, true)?,
+            omission: None,
         })
     }
 

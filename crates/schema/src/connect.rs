@@ -46,7 +46,7 @@ impl ConnectSchema {
     /// Decodes the member `payload`, without validating it. A null never becomes the default of its field.
     pub fn decode(&self, payload: &str) -> Result<Decoded, ValueError> {
         let value = typed::decode(&self.kind, json::parse_value(payload.as_bytes())?)?;
-        Ok(Decoded { name: self.name.clone(), kind: self.kind.clone(), value })
+        Ok(Decoded { name: self.name.clone(), kind: self.kind.clone(), value, omission: None })
     }
 }
 

@@ -46,7 +46,8 @@ impl JsonSchema {
     }
 
     pub(crate) fn decode(&self, json: &RawValue) -> Result<Decoded, ValueError> {
-        Ok(Decoded { name: Arc::default(), kind: self.kind.clone(), value: typed::decode(&self.kind, json)? })
+        let value = typed::decode(&self.kind, json)?;
+        Ok(Decoded { name: Arc::default(), kind: self.kind.clone(), value, omission: None })
     }
 
     pub(crate) fn validate(&self, json: &RawValue) -> Result<(), ValueError> {

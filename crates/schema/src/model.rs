@@ -205,4 +205,6 @@ pub struct Decoded {
     pub kind: Arc<Type>,
     /// Avro and Protobuf values always fit `kind`. JSON values may not.
     pub value: Value,
+    /// Describes the first part of the encoding that `value` lacks, such as a Protobuf field that is not in the schema.
+    pub omission: Option<String>,
 }

@@ -5,6 +5,7 @@ mod compare;
 mod decode;
 mod encode;
 mod kind;
+mod omission;
 mod options;
 mod parse;
 mod print;
@@ -89,12 +90,13 @@ impl Protobuf {
     }
 
     fn decode_message(&self, Root { descriptor, kind }: &Root, bytes: &[u8]) -> Result<Decoded, ValueError> {
-        let value = decode::decode(descriptor, bytes)?;
+        let (value, omission) = decode::decode(descriptor, bytes)?;
         let fields_max = TYPE_FIELDS_MAX.min(CACHED_FIELDS_MAX / self.messages.len());
         Ok(Decoded {
             name: descriptor.full_name().into(),
             kind: kind.get_or_init(|| Arc::new(kind::of(descriptor, fields_max))).clone(),
             value,
+            omission,
         })
     }
 

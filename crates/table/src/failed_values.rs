@@ -57,7 +57,9 @@ impl Table {
         if others > if is_copy { 0 } else { totals.rows / 2 } {
             let otherwise = match is_copy {
                 true => repair_advice(topic),
-                false => "correct what it names in the producer, or use table.mode=raw".to_owned(),
+                false => {
+                    "correct what it names in the producer or the schema, or use table.mode=raw".to_owned()
+                }
             };
             doubts.push(Doubt {
                 kind: "failed_rows",

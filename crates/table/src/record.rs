@@ -35,6 +35,8 @@ pub struct Record<'a> {
     pub value: Option<&'a [u8]>,
     /// How the value becomes columns.
     pub content: Content<'a>,
+    /// See [`Decoded::omission`]. It is an error of the row, so `_value` keeps the record.
+    pub omission: Option<&'a str>,
     /// The full name of the value's type, or empty.
     pub type_name: &'a str,
     /// The registered schema that the value names.

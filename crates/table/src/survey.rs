@@ -198,7 +198,7 @@ impl Survey {
         }
     }
 
-    fn add_key(&mut self, Decoded { name, kind, value }: &Decoded) {
+    fn add_key(&mut self, Decoded { name, kind, value, .. }: &Decoded) {
         let columns = &mut self.columns.values;
         let decimals = self.key_types.get_or_insert_with(kind, || {
             let field = Field::new(KEY_FIELD, Type::clone(kind));

@@ -1,9 +1,10 @@
-//! From Protobuf's binary encoding to a value. Unknown fields and extensions are skipped.
+//! From Protobuf's binary encoding to a value. What the value lacks is reported as an [omission](super::omission).
 
 use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, Value as Dynamic};
 
 use super::builtin::WellKnown;
+use super::omission::OmissionFinder;
 use crate::budget::{Budget, VALUE_BYTES};
 use crate::calendar::SECOND_NANOS;
 use crate::decimal;
@@ -14,20 +15,25 @@ use crate::model::Value;
 /// What a nested message costs. The library allocates a tree for each.
 pub(super) const MESSAGE_BYTES: usize = 256;
 
-pub(super) fn decode(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<Value, ValueError> {
-    measure(Some(descriptor), &mut &*bytes, &mut Budget::new(bytes.len()), 1)?;
+/// Returns the value, and its first omission.
+pub(super) fn decode(
+    descriptor: &MessageDescriptor,
+    bytes: &[u8],
+) -> Result<(Value, Option<String>), ValueError> {
+    let omission = measure(Some(descriptor), &mut &*bytes, &mut Budget::new(bytes.len()), 1)?;
     let decoded = DynamicMessage::decode(descriptor.clone(), bytes).map_err(ValueError::invalid)?;
-    message(&decoded, &mut Budget::new(bytes.len()), 0)
+    Ok((message(&decoded, &mut Budget::new(bytes.len()), 0)?, omission))
 }
 
-/// Checks the limits before the library allocates anything.
+/// Checks the limits before the library allocates anything, and returns the first omission.
 fn measure(
     message: Option<&MessageDescriptor>,
     input: &mut &[u8],
     budget: &mut Budget,
     depth: usize,
-) -> Result<(), ValueError> {
+) -> Result<Option<String>, ValueError> {
     budget.spend(MESSAGE_BYTES)?;
+    let mut finder = OmissionFinder::new(message);
     while !input.is_empty() {
         budget.enter(depth)?;
         let (number, wire_type) = decode_key(input).map_err(ValueError::invalid)?;
@@ -36,27 +42,37 @@ fn measure(
         budget.spend(
             field.as_ref().and_then(|field| field.containing_oneof()).map_or(0, |oneof| oneof.fields().len()),
         )?;
-        let kind = field.map(|field| field.kind()).or_else(|| Some(message?.get_extension(number)?.kind()));
+        let kind = field.as_ref().map(|field| field.kind());
+        let kind = kind.or_else(|| Some(message?.get_extension(number)?.kind()));
+
+        let mut content = *input;
+        let mut nested = None;
         match wire_type {
-            WireType::Varint => _ = decode_varint(input).map_err(ValueError::invalid)?,
-            WireType::ThirtyTwoBit => _ = take(input, 4)?,
-            WireType::SixtyFourBit => _ = take(input, 8)?,
+            WireType::Varint => {
+                decode_varint(input).map_err(ValueError::invalid)?;
+                content = &content[..content.len() - input.len()];
+            }
+            WireType::ThirtyTwoBit => content = take(input, 4)?,
+            WireType::SixtyFourBit => content = take(input, 8)?,
             WireType::StartGroup => {
-                measure(kind.as_ref().and_then(Kind::as_message), input, budget, depth + 1)?
+                nested = measure(kind.as_ref().and_then(Kind::as_message), input, budget, depth + 1)?;
             }
             WireType::EndGroup => break,
             WireType::LengthDelimited => {
                 let size = decode_varint(input).map_err(ValueError::invalid)?;
-                let mut bytes = take(input, size)?;
+                content = take(input, size)?;
                 match kind {
-                    Some(Kind::Message(nested)) => measure(Some(&nested), &mut bytes, budget, depth + 1)?,
-                    Some(kind) => budget.spend(packed_items(&kind, bytes) * VALUE_BYTES)?,
+                    Some(Kind::Message(inner)) => {
+                        nested = measure(Some(&inner), &mut &*content, budget, depth + 1)?;
+                    }
+                    Some(kind) => budget.spend(packed_items(&kind, content) * VALUE_BYTES)?,
                     None => {}
                 }
             }
         }
+        finder.add(number, field.as_ref(), content, nested);
     }
-    Ok(())
+    Ok(finder.finish())
 }
 
 fn take<'a>(input: &mut &'a [u8], size: u64) -> Result<&'a [u8], ValueError> {

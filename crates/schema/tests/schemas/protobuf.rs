@@ -213,3 +213,57 @@ fn the_json_forms_of_the_language_guide_are_accepted() {
     assert_refused(encode("google.protobuf.Duration", r#""1ms""#), "expected a duration");
     assert_refused(encode("google.protobuf.Any", r#"{"@type":"x/O"}"#), "at /a/@type");
 }
+
+#[test]
+fn whatever_a_value_lacks_is_reported_at_any_depth() {
+    let schema = protobuf(
+        r#"syntax = "proto2"; import "google/protobuf/timestamp.proto";
+        message M {
+          optional int32 a = 1; optional N n = 2; repeated N list = 3; map<int32, N> by_id = 4; optional E e = 5;
+          repeated uint32 packed = 6 [packed = true]; oneof o { bool x = 7; bool y = 8; }
+          optional group G = 9 { optional int32 g = 1; } optional google.protobuf.Timestamp at = 10;
+          extensions 12 to 13;
+        }
+        message N { optional int32 b = 1; } enum E { ONE = 1; } extend M { optional int32 declared = 12; }"#,
+    );
+    let (unknown, several) =
+        ("field is not in the schema", "field has several values, but the schema allows one");
+    let large = "number is too large for its type in the schema";
+    let omitted: [(&[u8], &str, &str); 16] = [
+        (b"\x58\x01", unknown, "11 of M"),
+        (b"\x5b\x08\x01\x5c", unknown, "11 of M"),
+        (b"\x60\x01", "extension is not decoded", "12 of M"),
+        (b"\x68\x01", unknown, "13 of M"),
+        (b"\x12\x02\x10\x01\x08\x01", unknown, "2 of N"),
+        (b"\x1a\x02\x08\x01\x1a\x02\x10\x01", unknown, "2 of N"),
+        (b"\x22\x06\x08\x01\x12\x02\x10\x01", unknown, "2 of N"),
+        (b"\x22\x04\x08\x01\x18\x01", unknown, "3 of M.ByIdEntry"),
+        (b"\x4b\x10\x01\x4c", unknown, "2 of M.G"),
+        (b"\x52\x02\x18\x01", unknown, "3 of google.protobuf.Timestamp"),
+        (b"\x08\x01\x08\x02", several, "1 of M"),
+        (b"\x38\x01\x40\x01", several, "8 of M"),
+        (b"\x08\x80\x80\x80\x80\x08", large, "1 of M"),
+        (b"\x28\x80\x80\x80\x80\x10", large, "5 of M"),
+        (b"\x32\x06\x01\x80\x80\x80\x80\x10", large, "6 of M"),
+        (b"\x38\x02", large, "7 of M"),
+    ];
+    for (bytes, reason, field) in omitted {
+        assert_eq!(schema.decode_plain(bytes).unwrap().omission, Some(format!("{reason}: field {field}")));
+    }
+
+    let complete: [(&[u8], &str, &str); 6] = [
+        (b"\x28\x07", "e", r#""7""#),
+        (b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "a", "-1"),
+        (b"\x30\x01\x32\x05\xff\xff\xff\xff\x0f", "packed", "[1,4294967295]"),
+        (b"\x38\x01\x08\x7f", "x", "true"),
+        (b"\x4b\x08\x01\x4c", "g", r#"{"g":1}"#),
+        (b"\x22\x04\x08\x01\x12\x00\x22\x04\x08\x02\x12\x00", "by_id", r#"{"1":{},"2":{}}"#),
+    ];
+    for (bytes, field, json) in complete {
+        let decoded = schema.decode_plain(bytes).unwrap();
+        assert_eq!(
+            (decoded.value.field(field).unwrap().to_json(), decoded.omission),
+            (json.to_owned(), None)
+        );
+    }
+}

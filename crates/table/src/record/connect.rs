@@ -151,7 +151,7 @@ impl Unwrapper {
         ChangeEvent { operation, time_us, row, unchanged_fields }
     }
 
-    fn row(&mut self, Decoded { name, kind, value }: Decoded, operation: Operation) -> Decoded {
+    fn row(&mut self, Decoded { name, kind, value, omission }: Decoded, operation: Operation) -> Decoded {
         let wanted = if operation == Operation::Delete { "before" } else { "after" };
         let fields = if let Value::Struct(fields) = value { fields } else { Vec::new() };
         let mut value =
@@ -163,12 +163,12 @@ impl Unwrapper {
         }
         let kind =
             self.row_types.get_or_insert_with(&kind, || row_type(&kind).unwrap_or_else(|| UNTYPED.clone()));
-        Decoded { name, kind: kind.clone(), value }
+        Decoded { name, kind: kind.clone(), value, omission }
     }
 }
 
 fn untyped(value: Value) -> Decoded {
-    Decoded { name: Arc::default(), kind: UNTYPED.clone(), value }
+    Decoded { name: Arc::default(), kind: UNTYPED.clone(), value, omission: None }
 }
 
 fn envelope_operation(value: &Value) -> Option<Operation> {

@@ -70,6 +70,9 @@ impl ValueColumns {
     pub(super) fn write(&mut self, group: &mut RowGroup, record: &Record<'_>) {
         self.fields.record += 1;
         self.write_origin(group, record);
+        if let Some(omission) = record.omission {
+            group.fail(omission);
+        }
         match record.effective_content() {
             Content::Raw => {}
             Content::Error(reason) => group.fail(reason),

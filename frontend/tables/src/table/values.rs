@@ -94,7 +94,7 @@ impl<'a> ValueSchemas<'a> {
             None => row.key.and_then(|key| self.unwrapper.payload(key)),
         };
         row.decoded_key = key.as_ref().and_then(|key| key.as_ref().ok());
-        let Some(value) = row.value else { return Some(convert(row)) };
+        let Some(value) = row.value else { return Some(convert(self.check_key(row))) };
         row.schema_id = value_frame.and_then(|frame| Some(self.resolved.get(frame.id)?.id));
         let (mut unchanged_fields, mut source) = (Vec::new(), None);
         let reading = match value_frame
@@ -121,14 +121,25 @@ impl<'a> ValueSchemas<'a> {
         (row.unchanged_fields, row.source) = (&unchanged_fields, source.as_ref());
         row.content = match &reading {
             Reading::Plain => Content::Plain,
-            Reading::Decoded(Decoded { name, kind, value }) => {
+            Reading::Decoded(Decoded { name, kind, value, omission }) => {
                 row.type_name = name;
+                row.omission = omission.as_deref();
                 Content::Decoded { kind, value }
             }
             Reading::Declared(Decoded { kind, value, .. }) => Content::Declared { kind, value },
             Reading::Error(reason) => Content::Error(reason),
         };
-        Some(convert(row))
+        Some(convert(self.check_key(row)))
+    }
+
+    /// A change finds its row by the decoded key. If that lacks a part of the key, it could be the row of another one.
+    fn check_key<'r>(&self, mut row: carnax_table::Record<'r>) -> carnax_table::Record<'r> {
+        let is_partial = row.decoded_key.is_some_and(|key| key.omission.is_some());
+        if self.is_cdc && is_partial && matches!(row.operation, Operation::Upsert | Operation::Delete) {
+            row.operation =
+                Operation::Unknown("its key has an extension, or a field that its schema cannot hold");
+        }
+        row
     }
 
     /// Looks up the schemas of the next records of a reader.

@@ -12,6 +12,7 @@ mod erasing;
 mod exporting;
 mod interrupted;
 mod model;
+mod omissions;
 mod previewing;
 mod reader;
 mod repairing;
