@@ -93,6 +93,19 @@ impl Queues {
         self.with_jobs_of(topics, FeatureLevel::JOB_IDENTITY, job.on).iter().map(fate).collect()
     }
 
+    /// The time, from `now` on, at which no queue has a job scheduled any more. `None` if one waits for the delivery time of
+    /// its record, which the state may not know.
+    pub(crate) fn due_in_all(&self, topics: &Topics, now: Timestamp, job: MessageId) -> Option<Timestamp> {
+        let mut latest = now;
+        for name in &self.with_jobs_of(topics, FeatureLevel::JOB_IDENTITY, job.on) {
+            let (Place { record, .. }, status) = self.follow(topics, now, name, job);
+            if status == Some(MessageStatus::Scheduled) {
+                latest = latest.max(self.by_name[name].moved.get(record.on, record.offset)?.time);
+            }
+        }
+        Some(latest)
+    }
+
     /// The record that a queue has to read before a worker can get a job. A running job needs none.
     pub(crate) fn waits_in(
         &self,

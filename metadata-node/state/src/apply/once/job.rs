@@ -77,7 +77,10 @@ impl State {
         }
     }
 
-    /// Lets the keys of rescheduled messages count from their new time, unless that is earlier.
+    /// Lets the keys of rescheduled messages count from their new time, or from a later one in another queue.
+    ///
+    /// A key from level 14 is only extended, because it has not stored how long it must last. Call this before
+    /// [`once_jobs_changed`](Self::once_jobs_changed), after which such a key looks like any other.
     pub(in crate::apply) fn once_jobs_moved(
         &mut self,
         at: Moment,
@@ -86,10 +89,14 @@ impl State {
         time: Timestamp,
     ) {
         for key in self.once_keys_in(at, queue, ids.iter().copied().map(range_of)).collect::<Vec<_>>() {
-            self.update_once_key(at.level, key, |first| FirstRecord {
-                expires: first.expires.max(expiry(time, progress(&first).1)),
-                ..first
-            });
+            let Some(first) = self.once.get(key) else { continue };
+            let keep_millis = progress(first).1;
+            let is_exact = at.level >= FeatureLevel::KEYS_MOVE_EARLIER && first.job.is_some();
+            let expires = match self.groups.queues.due_in_all(&self.topics, at.time, first.id(key.0)) {
+                Some(due) if is_exact => expiry(due.max(time), keep_millis),
+                _ => first.expires.max(expiry(time, keep_millis)),
+            };
+            self.update_once_key(at.level, key, |first| FirstRecord { expires, ..first });
         }
     }
 

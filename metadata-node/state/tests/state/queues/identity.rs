@@ -2,6 +2,7 @@
 
 pub(crate) mod enqueue;
 mod letter_topic;
+mod moving;
 
 use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::offset::Offset;
