@@ -7,7 +7,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{
     KeyHashes, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange, ReceiveMessages,
@@ -26,6 +26,8 @@ use crate::fetch::selected::ReadLimits;
 const ATTEMPTS_MAX: usize = 8;
 /// Reading may take this fraction of a lease. The rest is for the worker.
 const READ_FRACTION: u32 = 4;
+/// When a long poll asks a full queue again. No notice reports the room that other queues or a setting have made.
+const FULL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What follows an attempt to lease.
 #[derive(Debug)]
@@ -34,8 +36,8 @@ enum Next {
     Refuse(Problem),
     /// The attempt has passed holes, needs keys or delivery times, or has just missed a message.
     Retry,
-    /// For a commit, or until a message is due.
-    Wait(Option<Duration>),
+    /// For a commit, or until a message is due. A full queue has a refusal for the end of the wait.
+    Wait(Option<Duration>, Option<Problem>),
 }
 
 impl Next {
@@ -45,11 +47,15 @@ impl Next {
             || !reply.read_ahead.is_empty()
             || !reply.unread.is_empty()
             || reply.due_in_ms == Some(0);
-        match &reply.refusal {
+        let due_in = reply.due_in_ms.map(Duration::from_millis);
+        match reply.refusal.clone().map(Problem::with_released_reason) {
             _ if has_work && may_retry => Self::Retry,
             _ if has_work => Self::Respond,
-            Some(refusal) => Self::Refuse(refusal.clone().with_released_reason()),
-            None => Self::Wait(reply.due_in_ms.map(Duration::from_millis)),
+            Some(refusal) if refusal.reason() == Some(Reason::QueueFull) => {
+                Self::Wait(Some(due_in.unwrap_or(Duration::MAX).min(FULL_POLL_INTERVAL)), Some(refusal))
+            }
+            Some(refusal) => Self::Refuse(refusal),
+            None => Self::Wait(due_in, None),
         }
     }
 }
@@ -60,8 +66,8 @@ impl QueueEngine {
     /// Cancellation: nothing more is leased, and messages that were leased are given back.
     ///
     /// # Errors
-    /// `queue_not_found`, `forbidden`, `too_many_requests` at a quota or a limit of the queue, and the errors of a fetch
-    /// if no message can be read. The settlements may have been applied.
+    /// `queue_not_found`, `forbidden`, `too_many_requests` at a quota or if the queue is full at the end of the wait, and the
+    /// errors of a fetch if no message can be read. The settlements may have been applied.
     pub fn receive<'a>(
         &'a self,
         options: ReceiveOptions<'a>,
@@ -108,6 +114,8 @@ impl QueueEngine {
                 waiter
                     .get_or_insert_with(|| self.waiters.join(queue.clone(), scope.listed()))
                     .watch(feed, &scope.topics);
+            } else {
+                waiter = None;
             }
 
             // Permissions were checked for the cached topics of the queue. The leader refuses an outdated
@@ -156,8 +164,8 @@ impl QueueEngine {
             // keys or delivery times. Such an attempt is progress, and is repeated without waiting.
             let continues = match (next, &mut waiter) {
                 _ if !partitions.is_empty() => false,
-                (Next::Respond, _) | (Next::Wait(_), None) => false,
-                (Next::Refuse(problem), _) => return Err(problem),
+                (Next::Respond, _) | (Next::Wait(_, None), None) => false,
+                (Next::Refuse(problem), _) | (Next::Wait(_, Some(problem)), None) => return Err(problem),
                 (Next::Retry, _) => {
                     (command.keys, command.times) = self.read_ahead(reply.read_ahead).await?;
                     if command.keys.is_empty() {
@@ -165,11 +173,12 @@ impl QueueEngine {
                     }
                     true
                 }
-                (Next::Wait(due_in), Some(waiter)) => {
+                (Next::Wait(due_in, refusal), Some(waiter)) => {
                     attempts = 0;
                     tokio::select! {
                         biased;
-                        _ = &mut stop => false,
+                        // Only the watcher knows whether the queue is still full, so a last attempt decides.
+                        stopped = &mut stop => refusal.is_some() && stopped.is_err(),
                         () = waiter.wait(due_in) => true,
                     }
                 }

@@ -93,11 +93,13 @@ async fn a_full_queue_names_its_limit_and_still_settles() {
     send(&frontend, &["a", "b", "c"]).await;
     let held = receive(&frontend, 3).await;
     assert_eq!(held.len(), 2);
-    let response = frontend.post(RECEIVE, json!({"wait_ms": 30_000})).await;
-    let problem = response.problem("too_many_requests");
-    assert_eq!(problem["reason"], "queue_full");
-    assert!(problem["detail"].as_str().unwrap().contains("queue.unfinished.max"), "{problem}");
-    assert_eq!((problem["limit"].as_u64(), response.header("retry-after")), (Some(2), "1"));
+    for wait_ms in [0, 100] {
+        let response = frontend.post(RECEIVE, json!({"wait_ms": wait_ms})).await;
+        let problem = response.problem("too_many_requests");
+        assert_eq!(problem["reason"], "queue_full");
+        assert!(problem["detail"].as_str().unwrap().contains("queue.unfinished.max"), "{problem}");
+        assert_eq!((problem["limit"].as_u64(), response.header("retry-after")), (Some(2), "1"));
+    }
     assert_eq!(settle(&frontend, json!({"ack": receipts(&held)})).await, ["done"; 2]);
     assert_eq!(delivered(&receive(&frontend, 3).await), [("c", 1)]);
 }

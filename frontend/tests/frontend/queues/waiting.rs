@@ -62,6 +62,30 @@ async fn idle_workers_cause_no_commits_and_a_message_costs_one() {
 }
 
 #[tokio::test]
+async fn a_poll_of_a_full_queue_waits_for_a_settlement_or_for_room() {
+    for order in ["key", "none"] {
+        let frontend = start_with_queue(json!({"order": order})).await;
+        let other = frontend.start_another().await;
+        let set_limit = async |limit: &str| {
+            let settings = json!({"settings": {"queue.unfinished.max": limit}}).to_string();
+            other.call("PATCH", "/v1/cluster/settings", &[], settings).await.ok();
+        };
+        set_limit("1").await;
+        send(&frontend, &["a1", "a2", "a3", "b"]).await;
+
+        let mut held = receive(&frontend, 1).await;
+        for next in ["a2", "a3"] {
+            let finish = async { drop(settle(&other, json!({"ack": receipts(&held)})).await) };
+            held = messages(&poll_during(&frontend, finish).await);
+            assert_eq!(delivered(&held), [(next, 1)]);
+        }
+
+        // No notice reports a setting.
+        assert_eq!(delivered(&messages(&poll_during(&frontend, set_limit("2")).await)), [("b", 1)]);
+    }
+}
+
+#[tokio::test]
 async fn a_poll_ends_with_a_release_an_expired_lease_and_a_change_of_the_queue() {
     let frontend = start_with_queue(json!({})).await;
     let other = frontend.start_another().await;

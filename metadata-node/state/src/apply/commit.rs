@@ -23,7 +23,7 @@ impl Apply for CommitSegments {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let committed = state.commit_segments(at, self)?;
         let units = self.segments.iter().flat_map(|segment| &segment.units);
-        let woken = state.woken_by(units.filter_map(|unit| unit.settlement.as_ref()));
+        let woken = state.woken_by(at, units.filter_map(|unit| unit.settlement.as_ref()));
         if woken.is_empty() {
             return Ok(Reply::SegmentsCommitted(committed));
         }

@@ -1,19 +1,19 @@
 //! Changes of queues.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
     ChangeMessages, ClaimMessages, DeclareQueue, DeleteQueue, JoinQueue, LeaveQueue, LeftGroup,
-    MessageChange, PartitionNotice, PauseQueue, PurgeQueue, PutQueue, QueueOrder, ReceiveMessages,
-    RedriveMessages, ResetQueue, SettleMessages, UnitSettlement,
+    MessageChange, MessageRange, PartitionNotice, PauseQueue, PurgeQueue, PutQueue, QueueOrder,
+    ReceiveMessages, RedriveMessages, ResetQueue, SettleMessages, UnitSettlement,
 };
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::segment::Moment;
 use crate::queue::{
-    Budget, Edit, QueueChange, check_budget, check_receive, check_settle, name_in_use, notice, range_of,
+    Budget, Edit, QueueChange, Room, check_budget, check_receive, check_settle, name_in_use, notice, range_of,
 };
 use crate::state::State;
 
@@ -46,12 +46,14 @@ impl Apply for PurgeQueue {
 impl Apply for ChangeMessages {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let open = state.open_once_keys(at, &self.queue, self.ids.iter().copied().map(range_of));
-        let (changed, woken) = state.groups.queues.change_messages(&state.topics, at, self)?;
-        state.once_jobs_changed(at, open);
+        let was_full = state.least_room(at, &self.queue) == 0;
+        let (changed, woken) = state.groups.queues.change_messages(&state.topics, at, self, was_full)?;
+
         if let MessageChange::Reschedule { time, .. } = self.change {
             let moved = self.ids.iter().zip(&changed.results).filter(|(_, result)| result.changed);
             state.once_jobs_moved(at, &self.queue, &moved.map(|(id, _)| *id).collect::<Vec<_>>(), time);
         }
+        state.once_jobs_changed(at, open);
         Ok(Reply::MessagesChanged { changed, woken })
     }
 }
@@ -81,6 +83,7 @@ impl Apply for DeleteQueue {
 impl Apply for ReceiveMessages {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         check_receive(self)?;
+        let was_full = state.least_room(at, &self.queue) == 0;
         let (queues, topics) = (&mut state.groups.queues, &state.topics);
         let scope = queues.get(&self.queue)?.scope(self)?;
         let (settled, touched) =
@@ -88,7 +91,7 @@ impl Apply for ReceiveMessages {
         let room = queues.room(queues.get(&self.queue)?, state.settings.typed.queue_unfinished_max, at.level);
         let marks = queues.marks.clone();
         let (promoted, woken) = queues.change(&self.queue, |queue| {
-            (queue.lease(topics, &marks, at, self, &scope, room), touched.woken(queue, topics))
+            (queue.lease(topics, &marks, at, self, &scope, room), touched.woken(queue, topics, was_full))
         })?;
         // Retention counts from their delivery time, as for other scheduled messages.
         for range in promoted {
@@ -102,10 +105,12 @@ impl Apply for ReceiveMessages {
 impl Apply for SettleMessages {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         check_settle(self)?;
+        let was_full = state.least_room(at, &self.queue) == 0;
         let topics = &state.topics;
         let (reply, done) = state.groups.queues.change_bounded(&self.queue, |queue| {
             let (settled, touched) = queue.settle(topics, at, &self.settlements, self.release.as_ref());
-            (Reply::MessagesSettled { settled, woken: touched.woken(queue, topics) }, touched.acknowledged)
+            let woken = touched.woken(queue, topics, was_full);
+            (Reply::MessagesSettled { settled, woken }, touched.acknowledged)
         })?;
         state.once_jobs_done(at, &self.queue, &done);
         Ok(reply)
@@ -114,9 +119,12 @@ impl Apply for SettleMessages {
 
 impl Apply for command::ExpireLeases<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
+        let was_full = state.least_room(at, self.queue) == 0;
         let topics = &state.topics;
-        let woken =
-            state.groups.queues.change_bounded(self.queue, |queue| queue.expire_leases(topics, at))?;
+        let woken = state
+            .groups
+            .queues
+            .change_bounded(self.queue, |queue| queue.expire_leases(topics, at, was_full))?;
         Ok(Reply::QueueChanged { newly_created: false, woken })
     }
 }
@@ -170,21 +178,38 @@ impl Apply for LeaveQueue {
 }
 
 impl State {
-    /// The partitions of ordered queues in which the acknowledgements of append units may have let messages follow.
+    /// The partitions of ordered or full queues in which the acknowledgements of append units may have let messages follow.
     pub(super) fn woken_by<'a>(
         &self,
+        at: Moment,
         units: impl Iterator<Item = &'a UnitSettlement>,
     ) -> Vec<PartitionNotice> {
-        let mut partitions = BTreeSet::new();
+        let mut by_queue: BTreeMap<_, Vec<MessageRange>> = BTreeMap::new();
         for unit in units {
-            let queue = self.groups.queues.by_name.get(&unit.queue);
-            let Some(queue) = queue.filter(|queue| queue.config.order != QueueOrder::None) else { continue };
-            let acknowledged = unit.acknowledged.iter().map(|(_, range)| range.on);
-            partitions.extend(
-                acknowledged.filter(|on| queue.is_sweeping() || queue.ready_at(&self.topics, *on).is_some()),
-            );
+            by_queue
+                .entry(&unit.queue)
+                .or_default()
+                .extend(unit.acknowledged.iter().map(|(_, range)| *range));
+        }
+
+        let mut partitions = BTreeSet::new();
+        for (name, ranges) in by_queue {
+            let Some(queue) = self.groups.queues.by_name.get(name) else { continue };
+            let freed = ranges.iter().map(MessageRange::count).fold(0, u64::saturating_add);
+            let was_full = self.least_room(at, name) <= freed;
+            let is_ordered = queue.config.order != QueueOrder::None;
+            let has_work = |on| queue.is_sweeping() || queue.ready_at(&self.topics, on).is_some();
+            let acknowledged = ranges.iter().map(|range| range.on);
+            partitions.extend(acknowledged.filter(|on| was_full || (is_ordered && has_work(*on))));
         }
         partitions.into_iter().filter_map(|on| notice(&self.topics, on)).collect()
+    }
+
+    /// The number of messages by which the runs of a queue may grow, whatever their priority.
+    fn least_room(&self, at: Moment, name: &GroupName) -> u64 {
+        let Some(queue) = self.groups.queues.by_name.get(name) else { return 0 };
+        let free = self.groups.queues.room(queue, self.settings.typed.queue_unfinished_max, at.level);
+        Room::new(queue, free, at.level).least()
     }
 }
 

@@ -39,6 +39,11 @@ impl Room {
         self.free.saturating_sub(reserved)
     }
 
+    /// The room for the messages of a topic without a priority.
+    pub(crate) fn least(&self) -> u64 {
+        if self.ranks.is_empty() { self.free } else { self.free.saturating_sub(self.reserve) }
+    }
+
     pub(crate) fn take(&mut self, messages: u64) {
         self.free -= messages;
     }

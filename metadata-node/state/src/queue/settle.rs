@@ -57,9 +57,12 @@ impl Touched {
     }
 
     /// The partitions that are ready earlier than before. Long polls know the former times, so only these concern them.
-    pub(crate) fn woken(&self, queue: &Queue, topics: &Topics) -> Vec<PartitionNotice> {
+    ///
+    /// These times ignore the limit on unfinished messages. If the queue was at that limit, each change can end a wait.
+    pub(crate) fn woken(&self, queue: &Queue, topics: &Topics, was_full: bool) -> Vec<PartitionNotice> {
         let is_earlier = |on: TopicPartition, before: Option<Timestamp>| {
-            queue.is_sweeping()
+            was_full
+                || queue.is_sweeping()
                 || queue.ready_at(topics, on).is_some_and(|after| before.is_none_or(|before| after < before))
         };
         let earlier = self.ready.iter().filter(|(on, before)| is_earlier(**on, **before));
@@ -111,7 +114,12 @@ impl Queue {
     }
 
     /// Changes the messages whose last allowed lease has ended into dead ones.
-    pub(crate) fn expire_leases(&mut self, topics: &Topics, at: Moment) -> Vec<PartitionNotice> {
+    pub(crate) fn expire_leases(
+        &mut self,
+        topics: &Topics,
+        at: Moment,
+        was_full: bool,
+    ) -> Vec<PartitionNotice> {
         if self.is_sweeping() {
             return Vec::new();
         }
@@ -132,7 +140,7 @@ impl Queue {
             }
         }
         touched.refresh(self, topics, at);
-        touched.woken(self, topics)
+        touched.woken(self, topics, was_full)
     }
 
     /// Reports the parts that it does not change, in order; some are empty.

@@ -39,6 +39,7 @@ impl Queues {
         topics: &Topics,
         at: Moment,
         ChangeMessages { queue: name, ids, change }: &ChangeMessages,
+        was_full: bool,
     ) -> Result<(MessagesChanged, Vec<PartitionNotice>), Problem> {
         check_ids(ids)?;
         if matches!(change, MessageChange::Reschedule { time, .. } if time.since(at.time) > AHEAD_MAX) {
@@ -77,7 +78,7 @@ impl Queues {
             Ok::<_, Problem>(results)
         })?;
         self.check_growth_of(before, &mut queue, at)?;
-        let woken = touched.woken(&queue, topics);
+        let woken = touched.woken(&queue, topics, was_full);
         self.change_known(name, |known| *known = queue);
         Ok((MessagesChanged { results }, woken))
     }

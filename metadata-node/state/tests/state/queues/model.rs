@@ -269,8 +269,8 @@ impl Run {
         self.receipts.push(ranges);
     }
 
-    /// A long poll learns of each partition that the last command has given a message to deliver. At the limit, it was
-    /// refused and does not wait; and while there are keys to read, it reads them.
+    /// A long poll learns of each partition that the last command has given a message to deliver. At the limit, it
+    /// also asks again by itself; and while there are keys to read, it reads them.
     fn check_woken(&self, idle_before: &[u32]) {
         let idle = self.model.idle_partitions();
         for partition in idle_before.iter().filter(|partition| !idle.contains(partition)) {

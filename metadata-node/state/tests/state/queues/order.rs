@@ -5,11 +5,12 @@ use std::ops::Range;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::Command;
+use carnax_rpc::MessageChange::Cancel;
 use carnax_rpc::SettleAction::{self, Acknowledge, Reject};
 use carnax_rpc::UnsettledReason::LeaseLost;
 use carnax_rpc::{KeyHashes, ReceiveMessages};
 
-use super::{LEASE, WITH_DEAD_LETTERS, Workers, leased, put, range};
+use super::{LEASE, WITH_DEAD_LETTERS, Workers, leased, put, range, settlement};
 use crate::support::code;
 use crate::writer::alter_settings;
 
@@ -85,6 +86,37 @@ fn keys_count_as_unfinished_messages() {
     let received = workers.call(&request).unwrap();
     assert_eq!((received.read_ahead, received.refusal.unwrap().code), (vec![], ErrorCode::TooManyRequests));
     assert_eq!(code(workers.apply(Command::PutQueue(put(None, &[("order", "none")])))), ErrorCode::Conflict);
+}
+
+#[test]
+fn each_end_of_a_job_wakes_the_polls_of_a_full_queue() {
+    let endings: [fn(&mut Workers); 5] = [
+        |workers| drop(workers.settle(1, 0..1, Acknowledge)),
+        |workers| drop(workers.acknowledge_in_unit(1, range(0, 0..1))),
+        |workers| {
+            let settlements = vec![settlement(1, range(0, 0..1), Acknowledge)];
+            workers.call(&ReceiveMessages { settlements, ..workers.request(2, 1) }).unwrap();
+        },
+        |workers| drop(workers.change(&[0], Cancel)),
+        |workers| {
+            workers.wait(LEASE);
+            workers.expire_leases();
+        },
+    ];
+    for (number, end) in endings.into_iter().enumerate() {
+        for (order, limit) in [("key", "3"), ("none", "3"), ("none", "100")] {
+            let mut workers = Workers::new(1, &[("order", order), ("deliveries.max", "1")]);
+            workers.apply(alter_settings(&[("queue.unfinished.max", Some(limit))])).unwrap();
+            workers.append(0, 50);
+            if order == "key" {
+                receive_with(&mut workers, 1, 0, "aaaaa");
+            } else {
+                workers.receive(1, 3);
+            }
+            end(&mut workers);
+            assert_eq!(workers.woken == [0], limit == "3", "ending {number}, order {order}");
+        }
+    }
 }
 
 #[test]
