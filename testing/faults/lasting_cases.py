@@ -5,6 +5,7 @@ import errno
 import functools
 import itertools
 import json
+import secrets
 import signal
 import time
 import urllib.error
@@ -13,6 +14,8 @@ from collections.abc import Callable, Iterator
 from harness.machines import Machine
 from harness.network import Namespaces
 from harness.servers import NODE_PORT, Cluster, Server
+from harness.waiting import wait_for
+from writers import attempt
 
 DAY_SECONDS = 24 * 60 * 60
 CLOCK_OFFSETS = {"+50 s": 50, "-50 s": -50, "+30 days": 30 * DAY_SECONDS, "-30 days": -30 * DAY_SECONDS}
@@ -85,10 +88,13 @@ def cases() -> Iterator[Case]:
     yield Case("cut between leader and follower", cut_one_link, ["leader", "follower"], "reach", cuts_network=True)
     yield Case("cut from follower to all nodes, transfer to it", transfer_to_blocked_node, ["follower"], "reach", cuts_network=True)
     yield Case("cut among five voters, one killed", leave_one_follower, ["leader"], "reach", cuts_network=True, nodes=5)
+    yield Case("cut of the leader's large packets", drop_large_packets, ["leader"], "caught up", cuts_network=True, deadline_seconds=60)
 
     for role, (offset, seconds) in itertools.product(["leader", "follower", "frontend"], CLOCK_OFFSETS.items()):
         yield Case(f"clock of the {role} {offset}", change(role, clock_seconds=seconds), [role], "clock")
-    yield Case("clock of the leader jumps ahead and back", jump_and_return, [], "clock")
+    yield Case("clock of the leader jumps ahead and back", functools.partial(jump_and_return, ["leader"], 50, 1), [], "clock")
+    for name, roles in [("the leader and a follower", ["leader", "follower"]), ("both followers", ["followers"])]:
+        yield Case(f"clocks of {name} +30 days for 5 s", functools.partial(jump_and_return, roles, 30 * DAY_SECONDS, 5), [], "clock")
 
 
 def change(role: str, **settings: int) -> Callable[[Targets], None]:
@@ -139,7 +145,19 @@ def leave_one_follower(targets: Targets) -> None:
     targets.network().cut(targets.leader.name, [node.name for node in others])
 
 
-def jump_and_return(targets: Targets) -> None:
-    targets.machines[targets.leader].set(clock_seconds=50)
-    time.sleep(1)
-    targets.machines[targets.leader].set()
+def drop_large_packets(targets: Targets) -> None:
+    """As with a wrong MTU, heartbeats and reads still work. The log stops at the first large entry."""
+    targets.network().cut(targets.leader.name, [node.name for node in targets.roles["followers"]], above_bytes=1_400)
+    frontend, body = targets.cluster.frontends[0], {"partitions": 1, "config": {"append.durability": "quorum"}}
+    wait_for("topic", lambda: attempt(frontend, "PUT", "/v1/topics/large", body))
+    records = {"records": [{"value": secrets.token_hex(4_000)}]}
+    wait_for("large append", lambda: attempt(frontend, "POST", "/v1/topics/large/records", records))
+
+
+def jump_and_return(roles: list[str], offset_seconds: int, seconds: int, targets: Targets) -> None:
+    machines = [targets.machines[node] for role in roles for node in targets.roles[role]]
+    for machine in machines:
+        machine.set(clock_seconds=offset_seconds)
+    time.sleep(seconds)
+    for machine in machines:
+        machine.set()

@@ -61,11 +61,11 @@ class Namespaces:
     def on(self, host: str) -> list[str]:
         return ["nsenter", f"--net=/proc/{self.holders[host]}/ns/net"]
 
-    def cut(self, host: str, others: list[str]) -> None:
-        """Drops the packets between a host and others, without an error for the sender."""
+    def cut(self, host: str, others: list[str], above_bytes: int = 0) -> None:
+        """Drops the packets between a host and others, or only the larger ones, without an error for the sender."""
         for other in others:
             for receiver, sender in [(host, other), (other, host)]:
-                self.run(receiver, f"nft add rule ip cut input ip saddr {self.addresses[sender]} drop")
+                self.run(receiver, f"nft add rule ip cut input ip saddr {self.addresses[sender]} meta length > {above_bytes} drop")
 
     def block(self, host: str, port: int, sources: list[str], refuses: bool) -> None:
         """Drops or refuses new and open connections to a port. The host can still connect to the sources."""
