@@ -8,23 +8,31 @@
 //! one connection share segments and keep their order. All other requests are completed one by one, after the appends
 //! before them.
 //!
+//! Responses that are complete at the same time, such as those for one segment, are sent with one write.
+//!
 //! A client that does not read keeps little from the others: no request is handled until a large response is sent, and
 //! the connection is closed if it holds memory that other requests wait for.
 //!
 //! Design: `docs/dev/design/kafka-protocol.md`.
 
+mod outgoing;
+mod own_wakes;
+
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_frontend_base::access::Evidence;
 use carnax_kafka::ApiKey;
 use carnax_kafka::frame::RequestStart;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use self::outgoing::{Queued, write};
+use self::own_wakes::absorb_own_wakes;
 use super::client::log::{CLOSED, shortened};
 use super::connection_state::ConnectionState;
 use super::frame_reader::{Frame, Idle, read_frame};
@@ -32,7 +40,6 @@ use super::handlers::groups::share::session::ShareSession;
 use super::incoming::Incoming;
 use super::memory::IDLE_MEMORY_TIMEOUT;
 use super::reply::Reply;
-use super::response_spacing::ResponseSpacing;
 use super::server::KafkaServer;
 use super::session::{CloseReason, Session};
 
@@ -45,18 +52,8 @@ const REPLIES_MAX: usize = 1_024;
 const RESPONSES_MAX: usize = 64;
 /// After a larger response, no request is handled until it is sent.
 const QUEUED_BYTES_MAX: usize = 64 * 1024;
-/// A client is stalled if it does not accept this many bytes within [`IDLE_MEMORY_TIMEOUT`].
-const PROGRESS_BYTES: usize = 128 * 1024;
-
 /// How long the server waits at shutdown until a client closes its connection.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A reply that waits to be sent.
-struct Queued {
-    reply: Reply,
-    /// Dropped when it is sent.
-    _sent: Option<oneshot::Sender<()>>,
-}
 
 /// Serves a connection until the client closes it, an error occurs or the server shuts down.
 ///
@@ -68,7 +65,7 @@ pub(crate) async fn serve(
     certificate: Option<Arc<Evidence>>,
 ) {
     let share_session = Arc::new(ShareSession::default());
-    exchange(&server, stream, peer, certificate, Arc::clone(&share_session)).await;
+    absorb_own_wakes(pin!(exchange(&server, stream, peer, certificate, Arc::clone(&share_session)))).await;
     share_session.close(&server).await;
 }
 
@@ -108,7 +105,7 @@ async fn exchange(
     };
     let session = Session::new(Arc::clone(server), Arc::clone(&state), peer, certificate, share_session);
     let responding = respond(session, received, replies);
-    let writing = write(server, &mut writer, &state, completed);
+    let writing = write(&mut writer, completed, &state.deferred_close, || stalled(server));
     let written = tokio::select! {
         biased;
         () = server.brokers.dismissed() => {
@@ -189,7 +186,7 @@ async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replie
         let is_append = matches!(reply, Reply::Pending(_));
         let is_full = REPLIES_MAX - replies.capacity() >= RESPONSES_MAX;
         let (sent, is_sent) = (is_large || is_append || is_full).then(oneshot::channel).unzip();
-        if replies.send(Queued { reply, _sent: sent }).await.is_err() {
+        if replies.send(Queued { reply, sent }).await.is_err() {
             return;
         }
         if is_append {
@@ -201,54 +198,12 @@ async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replie
     }
 }
 
-async fn write(
-    server: &KafkaServer,
-    writer: &mut (impl AsyncWrite + Unpin),
-    state: &ConnectionState,
-    mut replies: mpsc::Receiver<Queued>,
-) -> io::Result<()> {
-    let mut spacing = ResponseSpacing::default();
-    while let Some(Queued { reply, _sent }) = replies.recv().await {
-        let response = match reply {
-            Reply::Complete(response) => Some(response),
-            Reply::Pending(response) => {
-                response.await.map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?
-            }
-            Reply::Abandoned => None,
-        };
-        if let Some(response) = response {
-            spacing.wait(response.budget_wait, || 1 + replies.len()).await;
-            for part in &response.parts {
-                for chunk in part.chunks(PROGRESS_BYTES) {
-                    unless_stalled(server, writer.write_all(chunk)).await?;
-                }
-            }
-            unless_stalled(server, writer.flush()).await?;
-        }
-        state.deferred_close.note_answered();
-    }
-    writer.shutdown().await
-}
-
-/// Fails if `writing` takes long while other requests wait for memory.
-async fn unless_stalled(
-    server: &KafkaServer,
-    writing: impl Future<Output = io::Result<()>>,
-) -> io::Result<()> {
-    let stalled = async {
-        tokio::time::sleep(IDLE_MEMORY_TIMEOUT).await;
-        tokio::select! {
-            biased;
-            () = server.services.fetch.memory.demand.arises() => {}
-            () = server.handling_memory.demand_arises() => {}
-        }
-    };
+/// Waits until a write has taken long, and other requests wait for memory.
+async fn stalled(server: &KafkaServer) {
+    tokio::time::sleep(IDLE_MEMORY_TIMEOUT).await;
     tokio::select! {
         biased;
-        written = writing => written,
-        () = stalled => {
-            let reason = "client does not read its response, and other requests wait for the memory";
-            Err(io::Error::new(io::ErrorKind::TimedOut, reason))
-        }
+        () = server.services.fetch.memory.demand.arises() => {}
+        () = server.handling_memory.demand_arises() => {}
     }
 }

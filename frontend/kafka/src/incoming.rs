@@ -3,22 +3,25 @@
 //! A client that gives up a request closes its connection and continues with another frontend. The end of the stream
 //! comes after all requests that were not read yet, so finding it requires reading ahead.
 //!
+//! Reading ahead also saves system calls: one read takes all small requests that have arrived, and shows that no more bytes
+//! wait. The bytes are kept in a buffer of their own size, so an idle connection has none.
+//!
 //! Design: `docs/dev/design/offset-commits.md`.
 
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
-use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use bytes::{Buf, BytesMut};
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::task::coop::unconstrained;
 
-/// Bytes that are read ahead in search of the end of the stream.
+/// Bytes that are read ahead.
 const AHEAD_BYTES_MAX: usize = 16 * 1024;
-const AHEAD_STEP_BYTES: usize = 1024;
 
 /// The bytes from a client. One task reads them through a shared reference.
 pub(crate) struct Incoming(Mutex<Stream>);
@@ -51,20 +54,18 @@ impl Incoming {
     /// Looks for the end of the stream, without waiting.
     pub(crate) fn presence(&self) -> Presence {
         let stream = &mut *self.stream();
-        let mut context = Context::from_waker(&stream.reader);
-        let mut buffer = [0; AHEAD_STEP_BYTES];
+        let reader = stream.reader.clone();
+        let mut context = Context::from_waker(&reader);
         while !stream.has_ended {
             if stream.ahead.len() >= AHEAD_BYTES_MAX {
                 return Presence::Unknown;
             }
             // With the task's budget used up, a read would be pending although bytes have arrived.
-            let read = pin!(unconstrained(stream.inner.read(&mut buffer))).poll(&mut context);
-            match read {
-                Poll::Pending => return Presence::Connected,
-                Poll::Ready(Ok(0) | Err(_)) => stream.has_ended = true,
-                Poll::Ready(Ok(count)) => stream.ahead.extend_from_slice(&buffer[..count]),
+            let read = unconstrained(poll_fn(|context| stream.poll_read_ahead(context)));
+            if pin!(read).poll(&mut context).is_pending() {
+                return Presence::Connected;
             }
-            stream.reader.wake_by_ref();
+            reader.wake_by_ref();
         }
         Presence::Closed
     }
@@ -84,19 +85,48 @@ impl Incoming {
     }
 }
 
+impl Stream {
+    /// Adds the bytes that have arrived to `ahead`, which must have room.
+    fn poll_read_ahead(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut space = [MaybeUninit::uninit(); AHEAD_BYTES_MAX];
+        let mut buffer = ReadBuf::uninit(&mut space[self.ahead.len()..]);
+        let read = ready!(self.poll_read_inner(context, &mut buffer));
+        self.ahead.extend_from_slice(buffer.filled());
+        Poll::Ready(read)
+    }
+
+    fn poll_read_inner(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = buffer.remaining();
+        let read = ready!(self.inner.as_mut().poll_read(context, buffer));
+        self.has_ended = read.is_err() || buffer.remaining() == room;
+        Poll::Ready(read)
+    }
+}
+
 impl AsyncRead for &Incoming {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut stream = self.stream();
         stream.reader.clone_from(cx.waker());
+
         let room = buf.remaining();
-        if !stream.ahead.is_empty() || stream.has_ended || room == 0 {
-            let count = room.min(stream.ahead.len());
-            buf.put_slice(&stream.ahead.split_to(count));
-            return Poll::Ready(Ok(()));
+        if stream.ahead.is_empty() && !stream.has_ended && room > 0 {
+            if room >= AHEAD_BYTES_MAX {
+                return stream.poll_read_inner(cx, buf);
+            }
+            ready!(stream.poll_read_ahead(cx))?;
         }
-        let read = ready!(stream.inner.as_mut().poll_read(cx, buf));
-        stream.has_ended = read.is_err() || buf.remaining() == room;
-        Poll::Ready(read)
+
+        let count = room.min(stream.ahead.len());
+        buf.put_slice(&stream.ahead[..count]);
+        stream.ahead.advance(count);
+        if stream.ahead.is_empty() {
+            stream.ahead = BytesMut::new();
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -108,9 +138,39 @@ impl fmt::Debug for Incoming {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncWriteExt, duplex};
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use tokio_util::io::InspectReader;
 
     use super::*;
+
+    #[tokio::test]
+    async fn one_read_takes_all_small_requests_and_an_idle_connection_keeps_no_buffer() {
+        for (requests, length, expected_reads) in [(1, 3_000, 1), (15, 1_000, 1), (1, 500_000, 2)] {
+            let (mut client, ours) = duplex(1 << 20);
+            let reads = Arc::new(AtomicUsize::new(0));
+            let counter = Arc::clone(&reads);
+            let incoming = Incoming::new(InspectReader::new(ours, move |_| {
+                counter.fetch_add(1, Ordering::Relaxed);
+            }));
+            let sent: Vec<u8> = (0..=250).cycle().take(requests * length).collect();
+            client.write_all(&sent).await.unwrap();
+
+            let mut received = Vec::new();
+            for field_bytes in [4, 8, length - 12].repeat(requests) {
+                let mut field = vec![0; field_bytes];
+                (&incoming).read_exact(&mut field).await.unwrap();
+                received.extend(field);
+            }
+
+            assert_eq!(received, sent);
+            assert_eq!(incoming.presence(), Presence::Connected);
+            assert_eq!(reads.load(Ordering::Relaxed), expected_reads, "{requests} of {length} bytes");
+            assert_eq!(incoming.stream().ahead.capacity(), 0);
+        }
+    }
 
     #[tokio::test]
     async fn the_end_is_found_behind_unread_bytes_which_are_kept() {
