@@ -1,6 +1,6 @@
 //! Rewrites the batches of neighbouring slices as one slice: sets their final offsets and timestamps, omits removed
-//! records, and packs small batches that a frontend encoded into larger ones. A producer's own batch is copied unless
-//! it loses records.
+//! records, and packs small batches that a frontend encoded into larger ones. A producer's own batch stays whole unless
+//! it loses records, and shares the memory of its source if it already has its final header.
 //!
 //! Maintenance workers and the metadata leader use it.
 
@@ -234,12 +234,7 @@ impl<'a> Rewriting<'a> {
         }
         self.dropped += removed.len() as u64;
         if !small && removed.is_empty() && base >= self.start {
-            let mut whole = batch.into_bytes().to_vec();
-            set_base_offset(&mut whole, base);
-            if let Some(append_time) = stamp {
-                stamp_append_time(&mut whole, append_time);
-            }
-            self.packer.put_whole(whole, base, by_frontend);
+            self.packer.put_whole(with_final_header(batch, base, stamp), base, by_frontend);
             return Ok(());
         }
         let compression = batch.compression().map_err(|error| error.to_string())?;
@@ -265,6 +260,20 @@ impl<'a> Rewriting<'a> {
         });
         Rewritten { unit: unit.collect(), dropped: self.dropped, max_timestamp }
     }
+}
+
+/// The bytes of a batch with its final offset and timestamps. They are copied only if they change.
+fn with_final_header(batch: Batch, base: Offset, stamp: Option<Timestamp>) -> Bytes {
+    if stamp.is_none() && batch.header().base_offset == base.as_i64() {
+        return batch.into_bytes();
+    }
+
+    let mut whole = batch.bytes().to_vec();
+    set_base_offset(&mut whole, base);
+    if let Some(append_time) = stamp {
+        stamp_append_time(&mut whole, append_time);
+    }
+    whole.into()
 }
 
 fn read(batch: &Batch) -> Result<impl Iterator<Item = Result<Record, String>>, String> {

@@ -58,6 +58,7 @@
 //! A manifest can refer to part of a slice, because the bytes of rejected units remain unused in the object. Therefore
 //! the footer has no offsets, and every lookup takes a byte range and the offset of its first record.
 
+mod chunks;
 mod footer;
 mod layout;
 #[cfg(test)]
@@ -65,7 +66,8 @@ mod tests;
 mod view;
 mod writer;
 
+pub use chunks::{CHUNK_BYTES_MIN, JoinedChunks};
 pub use footer::{Footer, SegmentError, SliceEntry};
 pub use layout::{HEADER_BYTES, TRAILER_BYTES, VERSION};
 pub use view::{BatchEntry, LocatedBatch, SliceView};
-pub use writer::{CHUNK_BYTES_MIN, PartitionBatches, SealedSegment, SegmentFull, SegmentWriter};
+pub use writer::{PartitionBatches, SealedSegment, SegmentFull, SegmentWriter};

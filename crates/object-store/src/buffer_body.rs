@@ -1,28 +1,38 @@
-//! An HTTP body in several buffers, which are sent without being joined or copied.
+//! An HTTP body in several buffers, which are sent one after the other.
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use carnax_core::segment::JoinedChunks;
 use http_body::{Body, Frame, SizeHint};
+
+use crate::payload::Payload;
 
 /// The body of an upload, or of a response that passes on stored bytes. Each buffer is released once it is sent.
 #[derive(Debug)]
-pub struct BufferBody {
-    buffers: std::vec::IntoIter<Bytes>,
+pub struct BufferBody<I = std::vec::IntoIter<Bytes>> {
+    buffers: I,
     left: u64,
 }
 
 impl BufferBody {
-    /// Creates a body that sends the buffers in order.
+    /// Creates a body that sends the buffers in order, without a copy.
     pub fn new(buffers: Vec<Bytes>) -> Self {
         let left = buffers.iter().map(|buffer| buffer.len() as u64).sum();
         Self { buffers: buffers.into_iter(), left }
     }
 }
 
-impl Body for BufferBody {
+impl BufferBody<JoinedChunks<Arc<[Bytes]>>> {
+    pub(crate) fn of_payload(payload: &Payload) -> Self {
+        Self { buffers: payload.joined_chunks(), left: payload.length() }
+    }
+}
+
+impl<I: Iterator<Item = Bytes> + Unpin> Body for BufferBody<I> {
     type Data = Bytes;
     type Error = Infallible;
 

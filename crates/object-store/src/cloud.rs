@@ -17,6 +17,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use carnax_core::offset::ByteRange;
+use carnax_core::segment::JoinedChunks;
 use futures::StreamExt;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
@@ -102,7 +103,7 @@ impl Service for Bucket {
         if self.cloud == Cloud::Google {
             options.extensions.insert(http::GoogleCrc32c(payload.crc32c()));
         }
-        let content = payload.chunks().iter().cloned().collect();
+        let content = JoinedChunks::unlimited(payload.chunks()).collect();
         let mut failed = match self.client.put_opts(&self.path(key)?, content, options).await {
             Ok(written) => return self.version(written.e_tag.as_deref(), written.version.as_deref()),
             Err(error) => FailedAttempt::from(error),

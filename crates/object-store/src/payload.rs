@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carnax_core::checksum;
+use carnax_core::segment::JoinedChunks;
 
 /// The name of the user metadata with the CRC32C of an object, in decimal, where the store does not keep that checksum itself.
 pub(crate) const CRC32C_METADATA: &str = "crc32c";
@@ -35,6 +36,11 @@ impl Payload {
 
     pub fn chunks(&self) -> &[Bytes] {
         &self.chunks
+    }
+
+    /// The content in chunks that are worth a write. Small ones are joined while the content is sent.
+    pub(crate) fn joined_chunks(&self) -> JoinedChunks<Arc<[Bytes]>> {
+        JoinedChunks::new(Arc::clone(&self.chunks))
     }
 
     /// Total length of all chunks.

@@ -243,7 +243,9 @@ async fn read_slices(
             // A slice would keep its whole piece in memory, so it is copied unless it fills a large one.
             let is_kept = slice.bytes.length >= SMALL_OBJECT_BYTES.max(range.length / 16 * 15);
             let bytes = extract(range.start, &piece, slice);
-            found.push(bytes.map(|bytes| if is_kept { bytes } else { buffers.copy(*on, &bytes) }));
+            found.push(
+                bytes.map(|bytes| if is_kept { bytes } else { buffers.copy(*on, slice.base_offset, bytes) }),
+            );
         }
     }
     let footer = match footer {
@@ -287,9 +289,10 @@ async fn get(
     object: CachedObject,
     range: ByteRange,
 ) -> Result<Bytes, ObjectStoreError> {
+    // Otherwise, a plan whose objects are all cached would occupy this thread until all of them are copied. No piece is held
+    // meanwhile, so each one can reuse the buffer of the one before.
+    tokio::task::yield_now().await;
     if let Some(bytes) = maintenance.cache.peek(object, range) {
-        // Otherwise, a plan whose objects are all cached would occupy this thread until all of them are copied.
-        tokio::task::yield_now().await;
         return Ok(bytes);
     }
     let key = object.key.to_string();

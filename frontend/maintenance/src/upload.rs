@@ -45,7 +45,7 @@ pub(super) async fn upload(
     now: Timestamp,
     writer: SegmentWriter,
 ) -> Result<Uploaded, MaintenanceError> {
-    let SealedSegment { chunks, size, crc32c, units } = compute(|| writer.seal());
+    let SealedSegment { chunks, size, crc32c, units } = compute(|| writer.seal_without_copies());
     let slices: Vec<UnitSlice> = units.into_iter().flatten().collect();
     let segment = SegmentId::from_parts(now, maintenance.entropy.next_u128());
     let key = SegmentKey::rewritten(incarnation, segment, slices.iter().map(on));

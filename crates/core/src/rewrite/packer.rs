@@ -41,9 +41,9 @@ impl Packer {
     }
 
     /// Adds an unchanged batch. `base` must not be less than any earlier offset.
-    pub(super) fn put_whole(&mut self, bytes: Vec<u8>, base: Offset, encoded_by_frontend: bool) {
+    pub(super) fn put_whole(&mut self, bytes: Bytes, base: Offset, encoded_by_frontend: bool) {
         self.fill_until(base);
-        self.put(bytes.into(), encoded_by_frontend);
+        self.put(bytes, encoded_by_frontend);
     }
 
     /// Adds a record. Its offset must be greater than all earlier ones.

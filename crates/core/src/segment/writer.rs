@@ -12,10 +12,8 @@ use crate::offset::ByteRange;
 use crate::record::Batch;
 use crate::time::Timestamp;
 
+use super::chunks::JoinedChunks;
 use super::layout::{self, ENCODED_BY_FRONTEND, HEADER_BYTES, MAGIC_AND_VERSION, TRAILER_BYTES};
-
-/// Smaller batches are copied into shared chunks: an object with thousands of chunks takes more memory and more writes.
-pub const CHUNK_BYTES_MIN: usize = 16 * 1024;
 
 /// The batches of one unit for one partition.
 #[derive(Debug, Clone)]
@@ -118,11 +116,19 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Builds the object.
+    /// Builds the object, and joins its small batches.
     pub fn seal(self) -> SealedSegment {
+        let mut sealed = self.seal_without_copies();
+        let tail = sealed.chunks.pop();
+        let chunks = JoinedChunks::new(sealed.chunks).chain(tail).collect();
+        SealedSegment { chunks, ..sealed }
+    }
+
+    /// Builds the object with a chunk for each batch, which suits an object that is only kept until it is uploaded.
+    pub fn seal_without_copies(self) -> SealedSegment {
         let size = self.size();
-        let mut parts = Vec::with_capacity(self.batches + 1);
-        parts.push(Bytes::from_static(&MAGIC_AND_VERSION));
+        let mut chunks = Vec::with_capacity(self.batches + 2);
+        chunks.push(Bytes::from_static(&MAGIC_AND_VERSION));
         let mut crc32c = checksum::crc32c(&MAGIC_AND_VERSION);
         let mut units: Vec<Vec<UnitSlice>> = (0..self.units).map(|_| Vec::new()).collect();
         let mut tail =
@@ -138,7 +144,7 @@ impl SegmentWriter {
         }
         for batch in self.slices.into_values().flat_map(|slice| slice.batches) {
             batch.write_entry(&mut tail);
-            parts.push(batch.bytes);
+            chunks.push(batch.bytes);
         }
         let footer_length = count(tail.len());
         tail.extend_from_slice(&footer_length.to_be_bytes());
@@ -146,7 +152,6 @@ impl SegmentWriter {
         tail.extend_from_slice(&footer_crc32c.to_be_bytes());
         tail.extend_from_slice(&MAGIC_AND_VERSION);
         crc32c = checksum::append_crc32c(crc32c, &tail);
-        let mut chunks = join_small(&parts);
         chunks.push(tail.into());
         SealedSegment { chunks, size, crc32c, units }
     }
@@ -234,17 +239,6 @@ impl PendingBatch {
         tail.extend_from_slice(&self.max_timestamp.millis().to_be_bytes());
         tail.push(if self.encoded_by_frontend { ENCODED_BY_FRONTEND } else { 0 });
     }
-}
-
-/// Copies adjacent small parts into one chunk.
-fn join_small(parts: &[Bytes]) -> Vec<Bytes> {
-    let is_small = |part: &Bytes| part.len() < CHUNK_BYTES_MIN;
-    let groups = parts.chunk_by(|a, b| is_small(a) && is_small(b));
-    let join = |group: &[Bytes]| match group {
-        [only] => only.clone(),
-        several => several.concat().into(),
-    };
-    groups.map(join).collect()
 }
 
 fn object_bytes(slice_bytes: u64, slices: usize, batches: usize) -> u64 {

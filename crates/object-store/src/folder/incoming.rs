@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use carnax_core::segment::JoinedChunks;
 
 use super::version_of;
 use crate::version::Version;
@@ -28,8 +29,8 @@ impl Incoming {
     pub(super) fn write(folder: &Path, chunks: &[Bytes], modified: SystemTime) -> io::Result<Self> {
         let (path, mut file) = create_unique(folder)?;
         let mut incoming = Self { path, version: Version::new(""), published: false };
-        for chunk in chunks {
-            file.write_all(chunk)?;
+        for chunk in JoinedChunks::new(chunks) {
+            file.write_all(&chunk)?;
         }
         file.set_modified(modified)?;
         file.sync_all()?;

@@ -65,7 +65,7 @@ impl Bucket {
             Some(tag) => put.if_match(tag),
             None => put.if_none_match("*"),
         };
-        let body = ByteStream::new(SdkBody::from_body_1_x(BufferBody::new(payload.chunks().to_vec())));
+        let body = ByteStream::new(SdkBody::from_body_1_x(BufferBody::of_payload(payload)));
         let tag = put.body(body).send().await?.e_tag;
         tag.map(Version::new).ok_or_else(|| FailedAttempt::unavailable("response without entity tag"))
     }

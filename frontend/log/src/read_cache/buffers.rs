@@ -88,7 +88,11 @@ impl Buffers {
         match self.parts.len() {
             0 => Bytes::new(),
             1 => self.parts[0].clone(),
-            _ => self.copy_first(self.length).freeze(),
+            _ => {
+                let mut joined = Buffer::with_capacity(self.length);
+                self.parts.iter().for_each(|part| joined.extend_from_slice(part));
+                joined.freeze()
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use crate::sources::Sources;
 use crate::upload::{replace, upload};
 use crate::{Maintenance, MaintenanceError};
 
-/// The parts of a wide round are rewritten in steps of this size, and the batches of each step move into a large buffer. The
-/// allocator returns that to the system, but would keep the batches of a whole object for each thread.
+/// The parts of a wide round are rewritten in steps of this size, and the new batches of each step move into a large buffer.
+/// The allocator returns that to the system, but would keep the batches of a whole object for each thread.
 const STEP_BYTES: usize = 4 * 1024 * 1024;
 
 /// A new object that is not yet written.
@@ -91,7 +91,9 @@ fn rewrite_part(
     let mut unit = Vec::new();
     for slices in steps {
         let mut step = rewrite_from(start, Part { slices, ..whole }, read, Keep::All)?.unit;
-        for batch in step.iter_mut().flat_map(|entry| &mut entry.batches) {
+        // The other batches share the large buffers of their sources.
+        let batches = step.iter_mut().flat_map(|entry| &mut entry.batches);
+        for batch in batches.filter(|batch| batch.bytes().is_unique()) {
             if buffer.capacity() < batch.bytes().len() {
                 *buffer = BytesMut::with_capacity(STEP_BYTES.max(batch.bytes().len()));
             }

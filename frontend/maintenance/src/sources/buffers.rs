@@ -6,6 +6,8 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use carnax_core::id::TopicPartition;
+use carnax_core::offset::Offset;
+use carnax_core::record::{Batch, set_base_offset};
 use carnax_rpc::PlannedSlice;
 
 /// Adjacent partitions with fewer bytes share a buffer. They are often rewritten last, and must not keep a large one.
@@ -39,15 +41,76 @@ impl SliceBuffers {
         Self(Mutex::new(buffers.into_iter().collect()))
     }
 
-    /// Copies one of the slices that were passed to [`new`](Self::new).
-    pub(super) fn copy(&self, on: TopicPartition, slice: &[u8]) -> Bytes {
+    /// Copies one of the slices that were passed to [`new`](Self::new). Its batches get their final offsets, so that a
+    /// rewrite need not copy them again.
+    pub(super) fn copy(&self, on: TopicPartition, base_offset: Offset, slice: Bytes) -> Bytes {
         let mut buffers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (_, buffer) = buffers.range_mut(..=on).next_back().expect("each partition has a buffer");
         if buffer.free.capacity() < slice.len() {
             buffer.free = BytesMut::with_capacity(buffer.expected.min(BYTES_MAX).max(slice.len()));
         }
         buffer.expected = buffer.expected.saturating_sub(slice.len());
-        buffer.free.extend_from_slice(slice);
+        buffer.free.extend_from_slice(&slice);
+        set_offsets(&mut buffer.free, slice, base_offset);
         buffer.free.split().freeze()
+    }
+}
+
+/// Sets the offsets of the batches in a copy of `slice`. It stops at a damaged one, which the rewrite reports.
+fn set_offsets(mut copy: &mut [u8], mut slice: Bytes, mut offset: Offset) {
+    while let Ok(Some(batch)) = Batch::parse_next(&mut slice) {
+        set_base_offset(copy, offset);
+        copy = &mut copy[batch.bytes().len()..];
+        offset = Offset(offset.0.saturating_add(batch.offset_count().into()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_core::id::{Incarnation, PartitionIndex, SegmentId, SegmentNumber, TopicId};
+    use carnax_core::object_key::SegmentKey;
+    use carnax_core::offset::ByteRange;
+    use carnax_core::record::{BatchBuilder, Compression, NewRecord};
+    use carnax_core::rewrite::{Keep, Part, SliceContent, rewrite};
+    use carnax_core::segment::SegmentWriter;
+    use carnax_core::time::Timestamp;
+    use carnax_rpc::SourceSlice;
+
+    use super::*;
+
+    #[test]
+    fn the_batches_of_producers_are_copied_once_unless_they_get_the_append_time() {
+        let on = TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(0) };
+        let mut builder = BatchBuilder::new(1 << 20);
+        let record = NewRecord { timestamp: Timestamp::EPOCH, key: None, value: Some(b"v"), headers: &[] };
+        (0..2).for_each(|_| builder.push(&record).unwrap());
+        let stored = Bytes::from(builder.build(Compression::None).repeat(3));
+        let slice = PlannedSlice {
+            segment: SegmentKey::appended(Incarnation(1), SegmentId::from_parts(Timestamp::EPOCH, 1)),
+            segment_size: 1 << 20,
+            bytes: ByteRange { start: 0, length: stored.len() as u64 },
+            base_offset: Offset(10),
+            end_offset: Offset(16),
+            max_timestamp: Timestamp::EPOCH,
+            append_time: Timestamp::from_millis(9_000),
+            rewritten: false,
+            timestamp_type: None,
+        };
+        let copy = SliceBuffers::new(&[(on, slice)]).copy(on, slice.base_offset, stored);
+
+        for (stamp, expected_shared) in [(false, 3), (true, 0)] {
+            let part = Part { on, stamp, slices: &[SourceSlice { segment: SegmentNumber(0), slice }] };
+            let content = SliceContent { bytes: copy.clone(), encoded_by_frontend: vec![false; 3] };
+            let unit = rewrite(part, |_| Ok(content.clone()), Keep::All).unwrap().unit;
+            let offsets =
+                unit.iter().flat_map(|entry| &entry.batches).map(|batch| batch.header().base_offset);
+            assert_eq!(offsets.collect::<Vec<_>>(), [10, 12, 14]);
+
+            let mut writer = SegmentWriter::new();
+            writer.push_unit(unit).unwrap();
+            let chunks = writer.seal_without_copies().chunks;
+            let shared = chunks.iter().filter(|chunk| copy.as_ptr_range().contains(&chunk.as_ptr()));
+            assert_eq!(shared.count(), expected_shared);
+        }
     }
 }
