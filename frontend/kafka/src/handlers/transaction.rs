@@ -119,6 +119,7 @@ impl ProducerRequest<'_> {
             return Err(KafkaError::NotCoordinator);
         }
         let (id, pair) = self.producer(producer).await?;
+        let _request = self.server.waiting_producers.receive(&id, None);
         let mut partitions = Vec::new();
         let mut has_failed = false;
         let keys =
@@ -163,11 +164,16 @@ impl ProducerRequest<'_> {
         let (id, pair) = self.producer(&request.producer).await?;
         let raises_epoch = self.version >= NEW_EPOCH_VERSION;
         let transaction = self.numbers.known(pair.producer).filter(|_| !raises_epoch);
-        let command = EndTransaction { id, pair, commit: request.committed, raises_epoch, transaction };
+        let command =
+            EndTransaction { id: id.clone(), pair, commit: request.committed, raises_epoch, transaction };
         let ended = self.command(command).await?;
         self.numbers.learn(ended.status);
         // After this error, clients ask again on the same connection.
-        if ended.must_repeat { Err(KafkaError::CoordinatorLoadInProgress) } else { Ok(ended.status.pair) }
+        if ended.must_repeat {
+            return Err(KafkaError::CoordinatorLoadInProgress);
+        }
+        self.server.waiting_producers.note_ended(&id);
+        Ok(ended.status.pair)
     }
 
     async fn producer(

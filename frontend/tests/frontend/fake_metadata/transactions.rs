@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
-    AbortTransaction, AddToTransaction, EndTransaction, FetchOffsets, OpenTransactionalProducer, StageOffsets,
+    AbortTransaction, AddToTransaction, EndTransaction, ExtendTransactions, FetchOffsets,
+    OpenTransactionalProducer, StageOffsets,
 };
 
 use super::{FakeMetadata, Inner, command, handler, timed_query};
@@ -29,6 +30,7 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, AddToTransaction => TransactionContinued))
         .unary(command!(inner, StageOffsets => TransactionContinued))
         .unary(command!(inner, EndTransaction => TransactionEnded))
+        .unary(command!(inner, ExtendTransactions => TransactionsExtended))
         .unary(command!(inner, AbortTransaction => TransactionAborted))
         .unary(timed_query(inner, answer::list_transactions))
         .unary(timed_query(inner, answer::describe_transaction))
