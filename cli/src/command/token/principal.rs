@@ -96,7 +96,7 @@ async fn warn_about_transactions(admin: &Admin) {
         let left = transaction.timeout_ms.saturating_sub(transaction.open_ms.unwrap_or(0));
         let left = duration(Duration::from_millis(left));
         message(&format!(
-            "warning: transactional id {id} has an open transaction. If it is this principal's, readers wait for another {left}, \
+            "warning: transactional id {id} has an open transaction. If it is this principal's, readers wait for at least {left}, \
              unless you run `carnax transaction abort {id}`"
         ));
     }
