@@ -15,6 +15,8 @@ from comparison.workloads import LARGE_BATCHES, Options, Producers, Result
 # A writer that waits would otherwise need one upload for each 80 kB, or for less.
 INLINE_BYTES_PER_UPLOAD_MIN = 1_000_000
 INLINE_SEGMENT_BYTES_MAX = 128 * 1_024
+# With optimized programs, full speed exceeds the limit of the nodes. They accept at least this much first.
+INLINE_BYTES_BEFORE_REFUSAL_MIN = 8 * 2**20
 # The first requests of a producer are small, and the budget grows while the counters are read.
 SPARE_UPLOADS = 3
 
@@ -38,12 +40,18 @@ def is_uploaded_within_budget(result: Result) -> bool:
 
 
 CASES = [
-    ("Java at full speed", "quorum", Producers(), is_inline),
     ("Java at 1,000 records per second", "quorum", Producers(rate=1_000), is_inline),
     ("Java with large batches", "quorum", Producers(settings=LARGE_BATCHES), has_large_uploads),
     ("librdkafka at 1,000 records per second", "quorum", Producers(rate=1_000, is_librdkafka=True), shares_uploads),
+    # After this case, the nodes may refuse small appends for a while.
+    ("Java at full speed", "quorum", Producers(), is_inline),
     ("Java at full speed", "bucket", Producers(), is_uploaded_within_budget),
 ]
+
+
+def count_inline(carnax: systems.Carnax) -> tuple[float, float]:
+    """The bytes that the nodes have accepted, and the segments that they have refused."""
+    return carnax.cluster.metric("carnax_frontend_inline_bytes_total"), carnax.cluster.metric("carnax_frontend_inline_refused_total")
 
 
 def main() -> None:
@@ -52,19 +60,24 @@ def main() -> None:
     parser.add_argument("--store", type=pathlib.Path, help="carnax-s3-test-server, if it is not in that folder")
     arguments = parser.parse_args()
     programs = arguments.programs.resolve()
-    # By then, a frontend has used the small appends that it has saved.
+    # More records than the 2 MiB that a frontend can save for small appends.
     options = Options(installed("java") / "4.3", seconds=2, warm_up=0, records_min=3_000)
 
     failures = []
     with systems.carnax(programs, arguments.store or programs / "carnax-s3-test-server", frontends=1) as carnax:
         for name, durability, workload, is_expected in CASES:
             carnax.choose(durability)
+            before = count_inline(carnax)
             result = workload(carnax, options if durability == "quorum" else dataclasses.replace(options, records_min=1))
             carnax.delete_topics()
 
+            accepted, refused = (new - old for old, new in zip(before, count_inline(carnax), strict=True))
+            is_at_limit = is_expected is is_inline and refused > 0 and accepted >= INLINE_BYTES_BEFORE_REFUSAL_MIN
+            has_passed = is_expected(result) or is_at_limit
+
             counts = "{uploads:.0f} uploads in {seconds:.1f} s, {inline:,.0f} of {appended:,.0f} bytes inline".format_map(result.growth)
-            print(f"{'ok' if is_expected(result) else 'FAILED'}: {name}, {durability}: {counts}", flush=True)
-            if not is_expected(result):
+            print(f"{'ok' if has_passed else 'FAILED'}: {name}, {durability}: {counts}", flush=True)
+            if not has_passed:
                 failures.append(f"{name}, {durability}: expected {is_expected.__name__}")
         assert not failures, "; ".join(failures)
 

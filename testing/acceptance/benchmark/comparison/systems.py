@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import pathlib
+import random
 import secrets
 import shutil
 import subprocess
@@ -33,6 +34,9 @@ CROSSING_SHARE = 2 / 3
 FOLLOWERS = 2
 ALLOWANCES = "cluster/put-allowances.json"
 BUDGET_TOPIC = "budget"
+PAUSING_WRITERS = 10
+# A busy machine makes hardly more uploads than the budget gains.
+SPENDING_SECONDS_MAX = 600
 
 
 class System(abc.ABC):
@@ -126,37 +130,31 @@ class Carnax(System):
         """Spends the PUT budget with tiny appends.
 
         Only a writer that waits for its responses may spend savings. One such loop for each frontend runs until the context ends, and
-        uses all new budget. Writers that do not wait join it at first, because they cause several times as many uploads.
+        uses all new budget. Writers with random pauses join it at first, because they cause several times as many uploads.
         """
-        frontends, ended = self.cluster.frontends, threading.Event()
+        frontends, spent, ended = self.cluster.frontends, threading.Event(), threading.Event()
+        waits = {frontend: budget_waits(frontend) for frontend in frontends}
 
-        def append(frontend: Server, writer: str) -> None:
-            frontend.call("POST", f"/v1/topics/{BUDGET_TOPIC}/partitions/0/records", {"records": [{"value": "x"}]}, {"user-agent": writer})
+        def write(frontend: Server, name: str, pause_max: float, end: threading.Event) -> None:
+            while not end.wait(random.uniform(0, pause_max)):
+                frontend.call("POST", f"/v1/topics/{BUDGET_TOPIC}/partitions/0/records", {"records": [{"value": "x"}]}, {"user-agent": name})
 
-        def loop(frontend: Server) -> None:
-            while not ended.is_set():
-                append(frontend, "loop")
+        def is_spent() -> bool:
+            return all(budget_waits(frontend) > waits[frontend] and not has_savings(frontend) for frontend in frontends)
 
-        with concurrent.futures.ThreadPoolExecutor(20 * len(frontends)) as pool, contextlib.ExitStack() as cleanup:
+        with concurrent.futures.ThreadPoolExecutor((1 + PAUSING_WRITERS) * len(frontends)) as pool, contextlib.ExitStack() as cleanup:
+            cleanup.callback(spent.set)
             cleanup.callback(ended.set)
-            loops = [pool.submit(loop, frontend) for frontend in frontends]
-            waits = {frontend: budget_waits(frontend) for frontend in frontends}
+            writers = [pool.submit(write, frontend, "loop", 0, ended) for frontend in frontends]
+            writers += [pool.submit(write, frontend, "pausing", 0.2, spent) for frontend in frontends * PAUSING_WRITERS]
+            wait_for("end of the PUT budget", is_spent, SPENDING_SECONDS_MAX, pause_seconds=0.3)
+            spent.set()
 
-            def is_spent() -> bool:
-                unspent = [frontend for frontend in frontends if budget_waits(frontend) == waits[frontend] or has_savings(frontend)]
-                appends = []
-                for frontend in unspent * 15:
-                    appends.append(pool.submit(append, frontend, "stream"))
-                    time.sleep(0.012 / len(unspent))
-                for done in concurrent.futures.as_completed(appends):
-                    done.result()
-                return not unspent
-
-            wait_for("end of the PUT budget", is_spent, pause_seconds=0)
             yield
             assert not any(map(has_savings, frontends)), "a frontend has savings again"
-        for ended_loop in loops:
-            ended_loop.result()
+
+        for writer in writers:
+            writer.result()
 
 
 def budget_waits(frontend: Server) -> float:
