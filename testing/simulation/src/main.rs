@@ -65,7 +65,7 @@ struct Arguments {
     failures: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 41] = [
+const BUGS: [(&str, Bug); 42] = [
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
     ("compaction-loses-newest", Bug::Frontend(FrontendBug::CompactionLosesNewest)),
     ("forget-duplicates", Bug::State(StateBug::ForgetDuplicates)),
@@ -93,6 +93,7 @@ const BUGS: [(&str, Bug); 41] = [
     ("stable-as-end", Bug::State(StateBug::StableAsEnd)),
     ("compact-past-stable", Bug::State(StateBug::CompactPastStable)),
     ("forget-deadline", Bug::State(StateBug::ForgetDeadline)),
+    ("count-waits", Bug::State(StateBug::CountWaits)),
     ("no-notice-at-commit", Bug::State(StateBug::NoNoticeAtCommit)),
     ("lease-twice", Bug::State(StateBug::LeaseTwice)),
     ("overtake-key", Bug::State(StateBug::OvertakeKey)),

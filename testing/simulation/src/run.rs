@@ -193,7 +193,7 @@ impl Simulation<'_> {
             add_server(name, Box::new(move || Box::pin(frontend.clone().run())));
         }
         if scenario.progress.is_none() {
-            clients::add(&mut sim, scenario, &nodes, bucket, &recorder);
+            clients::add(&mut sim, scenario, &nodes, bucket, Arc::clone(&objects), &recorder);
         }
         Self {
             scenario: scenario.clone(),

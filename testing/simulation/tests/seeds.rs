@@ -74,12 +74,13 @@ const PIPELINES: [u64; 4] = [13_000_004, 13_000_006, 13_000_012, 13_000_020];
 /// One with a restore, which is run twice.
 const REPEATED_PIPELINE: u64 = 13_000_011;
 /// Events that must occur in the seeds above.
-const PIPELINE_EVENTS: [&str; 18] = [
+const PIPELINE_EVENTS: [&str; 19] = [
     "commits in V1",
     "commits in V2",
     "aborts",
     "producers fenced",
     "transactions expired",
+    "slow transactions",
     "offsets of former members refused",
     "delayed EndTxn",
     "delayed batches",
@@ -202,7 +203,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 43] = [
+const BUGS: [Bug; 44] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -243,6 +244,7 @@ const BUGS: [Bug; 43] = [
     bug_in_pipeline("stable-as-end", "P3", 13_000_045),
     bug_in_pipeline("compact-past-stable", "compaction", 13_000_012),
     bug_in_pipeline("forget-deadline", "the simulation did not end: committed reads", 13_000_013),
+    bug_in_pipeline("count-waits", "the simulation did not end: waits count", 13_000_004),
     bug_in_pipeline("no-notice-at-commit", "service: a commit did not wake", 13_000_000),
     // In queues.
     bug_in_pipeline("lease-twice", "leases", 13_000_002),

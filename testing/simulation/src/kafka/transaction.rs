@@ -4,6 +4,7 @@
 mod counter;
 mod producer;
 mod reader;
+pub(crate) mod slow;
 pub(crate) mod wide;
 
 use std::time::Duration;

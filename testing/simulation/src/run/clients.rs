@@ -5,6 +5,7 @@ use std::sync::Arc;
 use carnax_object_store::MemoryStore;
 use turmoil::Sim;
 
+use crate::bucket::Objects;
 use crate::clients::{Clients, backlog, operator};
 use crate::combined::CombinedRun;
 use crate::history::Recorder;
@@ -20,12 +21,16 @@ use crate::scenario::{
 use crate::world::{self, SeededEntropy, SplitMix};
 use crate::{cleanup, clients, kafka, members, observer, pipeline, producers, restore, sqs, streams};
 
+/// That producer needs about as much simulated time as the rest of its seed.
+const SEEDS_PER_SLOW_PRODUCER: u64 = 4;
+
 /// Adds the host of the clients, and that of the queues.
 pub(super) fn add(
     sim: &mut Sim<'_>,
     scenario: &Scenario,
     nodes: &[NodeHost],
     bucket: Arc<MemoryStore>,
+    objects: Objects,
     recorder: &Recorder,
 ) {
     let mut clients = Clients::default();
@@ -60,7 +65,11 @@ pub(super) fn add(
         return sim.client("clients", async move {
             Box::pin(pipeline::set_up(seeds.next(), &scenario, rules, &recorder)).await?;
             clients.run().await?;
-            Box::pin(pipeline::finish(seeds.next(), &scenario, &recorder)).await
+            Box::pin(pipeline::finish(seeds.next(), &scenario, &recorder)).await?;
+            if scenario.seed.is_multiple_of(SEEDS_PER_SLOW_PRODUCER) {
+                Box::pin(transaction::slow::run(seeds.next(), &objects, &recorder)).await?;
+            }
+            Ok(())
         });
     }
     if scenario.outage.is_some() {
