@@ -82,3 +82,5 @@ pub const ENQUEUE: u32 = V0_6;
 pub const V0_7: u32 = 16;
 /// Waits for a frontend do not count against the timeout of a transaction.
 pub const TRANSACTION_WAITS: u32 = V0_7;
+/// The metadata nodes limit the rate of inline segments, and count their bytes.
+pub const INLINE_RATE: u32 = V0_7;

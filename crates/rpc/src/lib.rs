@@ -30,6 +30,7 @@ mod erasure;
 mod fetch;
 mod frontend;
 mod group;
+pub mod inline_usage;
 pub mod level;
 mod merge;
 pub mod mirror;

@@ -84,6 +84,8 @@ settings! {
     "idempotency.once.max" => once_keys_max: u64 = 1_000_000, level 14, 0..=100_000_000;
     "idempotency.window.ms" => idempotency_window: Duration = hours(1), level 2, 1_000..=366 * DAY;
     "inline.bytes" => inline_bytes: u64 = limits::INLINE_BYTES, level 10, 0..=INLINE_BYTES_MAX;
+    /// The default suits the baseline bandwidth of the smallest nodes in the templates.
+    "inline.bytes.per.second" => inline_bytes_per_second: u64 = 4 * 1024 * 1024, level 16, 0..=INLINE_BYTES_MAX;
     "kafka.producer.partitions.max" => kafka_partitions_max: u64 = 1_000_000, level 8, 0..=100_000_000;
     "kafka.producer.window.ms" => kafka_producer_window: Duration = hours(24), level 8, 1_000..=366 * DAY;
     "kafka.transaction.id.window.ms" => transactional_id_window: Duration = hours(7 * 24), level 12, 1_000..=366 * DAY;
@@ -95,6 +97,8 @@ settings! {
     "orphan.age.ms" => orphan_age: Duration = limits::ORPHAN_AGE, level 4, 1_000..=366 * DAY;
     "orphan.scan.interval.ms" => orphan_scan_interval: Duration = hours(6), level 4, 1_000..=366 * DAY;
     "page.slices" => page_slices: u64 = limits::PAGE_SLICES, level 5, 2..=limits::PAGE_SLICES_MAX as u64;
+    /// One GB from one zone to another, on AWS.
+    "price.zone.gb.nanodollars" => zone_gb_price: u64 = 20_000_000, level 16, 0..=1_000_000_000_000;
     "producer.max" => producers_max: u64 = 100_000, level 2, 0..=10_000_000;
     "producer.window.ms" => producer_window: Duration = hours(7 * 24), level 2, 1_000..=366 * DAY;
     "queue.commands.per.second" => queue_commands_per_second: u64 = 10_000, level 12, 1..=1_000_000;

@@ -3,6 +3,7 @@
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer;
+use carnax_rpc::inline_usage::{DescribeInlineUsage, InlineUsage};
 use carnax_rpc::quota::{QuotasShared, ShareQuotas};
 use carnax_rpc::{DescribeUsage, UsageDescription, UsageMonth};
 
@@ -18,6 +19,14 @@ impl Handle {
             usage.requests = usage.requests.plus(self.store_usage().unreported(&view.state));
         }
         Ok(usage)
+    }
+
+    pub(crate) async fn describe_inline_usage(
+        &self,
+        request: DescribeInlineUsage,
+    ) -> Result<InlineUsage, Problem> {
+        let view = self.linearizable_at_leader().await?;
+        self.counted(answer::describe_inline_usage(&view.state, &request, self.log_time()))
     }
 
     pub(crate) async fn share_quotas(&self, request: ShareQuotas) -> Result<QuotasShared, Problem> {

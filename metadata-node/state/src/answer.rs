@@ -86,7 +86,7 @@ pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, tab
 pub use token::principals::{find_rights, list_acls, list_disabled, list_users};
 pub use token::{find_scram_keys, find_token, has_admin, list_tokens, was_configured};
 pub use transaction::{describe_transaction, has_overdue_transaction, list_transactions};
-pub use usage::{describe_usage, has_usage_report};
+pub use usage::{describe_inline_usage, describe_usage, has_usage_report};
 pub use wakeup::{Announcement, announcement, has_wakeups, is_wakeup_stopped, list_wakeups, wakeups};
 
 use crate::State;

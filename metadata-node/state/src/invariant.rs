@@ -336,7 +336,8 @@ fn usage_is_valid(state: &State) -> bool {
     let is_valid = |period: &Period| {
         let part = period.topics.values().fold(Traffic::default(), |sum, row| sum.plus(*row));
         let whole = period.traffic;
-        period.topics.keys().all(|id| state.topics.get(*id).is_some())
+        period.topics.keys().chain(period.inline_topics.keys()).all(|id| state.topics.get(*id).is_some())
+            && period.inline_topics.values().sum::<u64>() <= period.inline_bytes
             && period.tokens.keys().all(|id| state.tokens.has_account(id))
             && part.records_in <= whole.records_in
             && part.bytes_in <= whole.bytes_in
@@ -404,6 +405,7 @@ fn inline_segments_are_valid(state: &State) -> bool {
         inline.get(&slice.segment).is_none_or(|inline| inline.partitions.contains(&on))
     };
     inline.iter().all(is_live)
+        && (state.inline_rate.bytes == 0 || state.inline_rate.time <= state.log_time)
         && partitions(state)
             .all(|(on, partition)| slices_of(partition).iter().all(|slice| is_listed(on, slice)))
         && inline.values().map(|inline| InlineSegments::size_of(&inline.object)).sum::<u64>()

@@ -46,7 +46,7 @@ use crate::cluster::session::Sessions;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
 use crate::group::{Group, Groups};
-use crate::log::inline::InlineWindow;
+use crate::log::inline::{InlineRate, InlineWindow};
 use crate::log::page::Page;
 use crate::log::partition::NewSlice;
 use crate::log::segment::{Moment, Segment};
@@ -280,6 +280,7 @@ fn forget_servers(state: &mut State, at: Moment) {
     state.erasure.cluster_restored(has_small_appends, state.log_time);
     // The new cluster has its own archive.
     state.inline_window = InlineWindow::default();
+    state.inline_rate = InlineRate::UNUSED;
     state.count_shares(None);
     state.shares = state.recounted_shares();
 }

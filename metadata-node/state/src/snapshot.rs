@@ -58,6 +58,7 @@
 //! | `queue_bookmark` with `rows_stay`, after `queue_positions`; an append time at the end of the rows of slices and pages | 14 |
 //! | `once_keys`, after `keys`; `fence` in `head` | 14 |
 //! | `queue_endings`, `queue_bitmaps`, `queue_moved` and `queue_letters`, after `queue_errors`; `removed` in `queue_bookmark` | 14 |
+//! | `inline_usage`, after `token_usage`; `inline_rate`, after `inline_window` | 16 |
 //! | `transaction_waits`, after `pending_offsets` | 16 |
 //! | `end` | 1 |
 //!

@@ -17,7 +17,7 @@ use crate::cluster::settings::Settings;
 use crate::feature_level::FeatureLevel;
 use crate::group::Groups;
 use crate::limit_share::Shares;
-use crate::log::inline::InlineWindow;
+use crate::log::inline::{InlineRate, InlineWindow};
 use crate::log::page::DeadPages;
 use crate::log::segment::Segments;
 use crate::log::topic::Topics;
@@ -53,6 +53,7 @@ pub struct State {
     pub(crate) topics: Topics,
     pub(crate) segments: Segments,
     pub(crate) inline_window: InlineWindow,
+    pub(crate) inline_rate: InlineRate,
     pub(crate) groups: Groups,
     pub(crate) wakeups: Wakeups,
     pub(crate) jobs: Jobs,
@@ -84,6 +85,7 @@ impl Default for State {
             topics: Topics::default(),
             segments: Segments::default(),
             inline_window: InlineWindow::default(),
+            inline_rate: InlineRate::UNUSED,
             groups: Groups::default(),
             wakeups: Wakeups::default(),
             jobs: Jobs::default(),

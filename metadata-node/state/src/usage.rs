@@ -12,7 +12,7 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::usage::{Month, StoreRequests, Traffic};
-use carnax_rpc::{ReportUsage, UsageMonth, UsageReported};
+use carnax_rpc::{ReportUsage, UnitSlice, UsageMonth, UsageReported};
 use imbl::{OrdMap, OrdSet};
 
 use crate::log::topic::Topics;
@@ -27,6 +27,9 @@ pub(crate) struct Period {
     pub(crate) topics: OrdMap<TopicId, Traffic>,
     /// The traffic of each token, and of the account of each user.
     pub(crate) tokens: OrdMap<TokenId, Traffic>,
+    /// The bytes that were appended inline, including those of deleted topics.
+    pub(crate) inline_bytes: u64,
+    pub(crate) inline_topics: OrdMap<TopicId, u64>,
 }
 
 /// The last report of a process.
@@ -39,7 +42,7 @@ pub(crate) struct Reporter {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Usage {
-    /// The month of the last report; none before the first.
+    /// The month of the last report or inline segment; none before the first.
     pub(crate) month: Option<Month>,
     pub(crate) this: Period,
     pub(crate) last: Period,
@@ -114,6 +117,16 @@ impl Usage {
         Ok(UsageReported { counted: true })
     }
 
+    /// Adds the slices of an accepted unit in an inline segment. No frontend reports them, because `apply` sees them all.
+    pub(crate) fn count_inline(&mut self, slices: &[UnitSlice], now: Timestamp) {
+        self.begin_month(Month::of(now));
+        for slice in slices {
+            self.this.inline_bytes = self.this.inline_bytes.saturating_add(slice.bytes.length);
+            let sum = self.this.inline_topics.entry(slice.topic).or_default();
+            *sum = sum.saturating_add(slice.bytes.length);
+        }
+    }
+
     /// The usage in a month relative to `now`; none if there was no report.
     pub(crate) fn period(&self, month: UsageMonth, now: Timestamp) -> (Month, Option<&Period>) {
         let this = Month::of(now);
@@ -130,8 +143,10 @@ impl Usage {
     }
 
     pub(crate) fn topic_deleted(&mut self, topic: TopicId) {
-        self.this.topics.remove(&topic);
-        self.last.topics.remove(&topic);
+        for period in [&mut self.this, &mut self.last] {
+            period.topics.remove(&topic);
+            period.inline_topics.remove(&topic);
+        }
     }
 
     pub(crate) fn token_revoked(&mut self, token: &TokenId) {

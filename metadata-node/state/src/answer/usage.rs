@@ -1,5 +1,6 @@
 //! Usage by month, topic and token.
 
+use std::cmp::Reverse;
 use std::ops::Bound;
 
 use carnax_core::id::TopicId;
@@ -7,6 +8,7 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::usage::Traffic;
+use carnax_rpc::inline_usage::{DescribeInlineUsage, INLINE_USAGE_TOPICS_MAX, InlineUsage};
 use carnax_rpc::{DescribeUsage, TokenUsage, TopicUsage, UsageDescription, audit_topic_id};
 
 use super::page_limit;
@@ -53,6 +55,32 @@ pub fn describe_usage(
         tokens: token_rows,
         more_tokens: tokens.next().is_some(),
         prices: state.settings.typed.prices,
+    })
+}
+
+/// Describes the bytes that were appended inline in a month. Takes time for every topic that has some.
+///
+/// # Errors
+/// `unavailable` before the bootstrap.
+pub fn describe_inline_usage(
+    state: &State,
+    request: &DescribeInlineUsage,
+    now: Timestamp,
+) -> Result<InlineUsage, Problem> {
+    let (_, period) = state.usage.period(request.month, now.max(state.log_time));
+    let rows = period.into_iter().flat_map(|period| &period.inline_topics);
+    let mut topics: Vec<_> =
+        rows.filter_map(|(id, bytes)| Some((state.topics.live(*id)?.name.clone(), *bytes))).collect();
+    topics.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    topics.truncate(INLINE_USAGE_TOPICS_MAX);
+
+    let settings = &state.settings.typed;
+    Ok(InlineUsage {
+        bytes: period.map_or(0, |period| period.inline_bytes),
+        topics,
+        nodes: u32::try_from(state.cluster()?.nodes.len()).unwrap_or(u32::MAX),
+        zone_gb_price: settings.zone_gb_price,
+        put_price: settings.prices.put,
     })
 }
 

@@ -114,7 +114,10 @@ impl State {
         let segment =
             Segment { id: commit.segment, incarnation, append_time: at.time, size, live: pending.live };
         match &commit.content {
-            Some(content) => self.insert_inline(at, segment, content, &outcomes),
+            Some(content) => {
+                self.insert_inline(at, segment, content, &outcomes);
+                self.count_inline(at, content, &commit.units, &outcomes);
+            }
             None => self.segments.insert(segment, at),
         }
         if self.erases() && outcomes.iter().any(|outcome| !matches!(outcome, UnitOutcome::Accepted { .. })) {

@@ -6,6 +6,7 @@
 //! | at least three metadata nodes vote | the disks of a majority are at least two |
 //! | the object is small | the time of all other commits |
 //! | all objects in the state have at most `inline.bytes` | memory and snapshots |
+//! | the recent objects stay within `inline.bytes.per.second` | the disks, the network and the archive of the nodes |
 //! | the archive of the log lacks few of the offsets, and none for long | a [restore](crate::restore) |
 //!
 //! If a condition does not hold, nothing changes, and the frontend uploads the same object.
@@ -20,7 +21,7 @@ use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::topic::AppendDurability;
-use carnax_rpc::{AppendedSlice, SegmentCommit, UnitOutcome};
+use carnax_rpc::{AppendedSlice, SegmentCommit, UnitCommit, UnitOutcome};
 
 use super::unit::invalid;
 use crate::command::{self, Apply, Outcome, Reply};
@@ -82,6 +83,11 @@ impl State {
                 format_args!("too many stored records: {stored} bytes, limit {allowed} (inline.bytes)");
             return Err(upload_required(detail));
         }
+        let rate = self.settings.typed.inline_bytes_per_second;
+        if at.level >= FeatureLevel::INLINE_RATE && !self.inline_rate.has_room(rate, at.time) {
+            let detail = format_args!("too many small appends: limit {rate} (inline.bytes.per.second)");
+            return Err(upload_required(detail));
+        }
         let offsets = slices().map(|slice| u64::from(slice.records)).fold(0, u64::saturating_add);
         if !self.inline_window.has_room(offsets, at.time) {
             return Err(upload_required("too many stored records are not in the archive of the log"));
@@ -110,6 +116,27 @@ impl State {
         self.inline_window.assign(offsets, at.time);
         let partitions = partitions.into_iter().collect();
         self.segments.insert_inline(segment, InlineSegment { object: content.clone(), partitions });
+    }
+
+    /// Counts a stored segment for the limit of the rate, and the accepted records of clients for the usage.
+    pub(super) fn count_inline(
+        &mut self,
+        at: Moment,
+        content: &Bytes,
+        units: &[UnitCommit],
+        outcomes: &[UnitOutcome],
+    ) {
+        if at.level < FeatureLevel::INLINE_RATE {
+            return;
+        }
+        let rate = self.settings.typed.inline_bytes_per_second;
+        self.inline_rate.add(InlineSegments::size_of(content), rate, at.time);
+
+        for (unit, outcome) in units.iter().zip(outcomes) {
+            if !unit.audit && matches!(outcome, UnitOutcome::Accepted { .. }) {
+                self.usage.count_inline(&unit.slices, at.time);
+            }
+        }
     }
 }
 

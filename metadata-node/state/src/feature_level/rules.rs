@@ -154,4 +154,6 @@ impl FeatureLevel {
     pub(crate) const KEYS_MOVE_EARLIER: Self = Self::V0_7;
     /// A Kafka client without a member can commit offsets while a transaction has offsets of its group.
     pub(crate) const COMMITS_BESIDE_TRANSACTIONS: Self = Self::V0_7;
+    /// The rate of inline segments is limited, and usage counts their bytes.
+    pub(crate) const INLINE_RATE: Self = Self::V0_7;
 }

@@ -79,6 +79,36 @@ impl InlineSegments {
     }
 }
 
+/// The time for which unused `inline.bytes.per.second` is saved. It covers the pause of a frontend after a refusal, so
+/// that a cluster under overload still uses its whole rate.
+const BURST_SECONDS: u64 = 4;
+
+/// Limits the rate of inline segments: their bytes enter a bucket, which drains at `inline.bytes.per.second`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct InlineRate {
+    /// The bytes in the bucket at `time`.
+    pub(crate) bytes: u64,
+    pub(crate) time: Timestamp,
+}
+
+impl InlineRate {
+    pub(crate) const UNUSED: Self = Self { bytes: 0, time: Timestamp::EPOCH };
+
+    /// Whether a further segment is allowed. Its size does not matter, so a low rate does not exclude large ones.
+    pub(crate) fn has_room(&self, per_second: u64, now: Timestamp) -> bool {
+        self.bytes_at(per_second, now) < per_second.saturating_mul(BURST_SECONDS)
+    }
+
+    pub(crate) fn add(&mut self, bytes: u64, per_second: u64, now: Timestamp) {
+        *self = Self { bytes: self.bytes_at(per_second, now).saturating_add(bytes), time: now };
+    }
+
+    fn bytes_at(&self, per_second: u64, now: Timestamp) -> u64 {
+        let drained = now.since(self.time).as_millis().saturating_mul(per_second.into()) / 1_000;
+        self.bytes.saturating_sub(u64::try_from(drained).unwrap_or(u64::MAX))
+    }
+}
+
 /// What the state contains at a moment. Once the archive of the log contains all entries up to then,
 /// the leader proposes the mark, which allows further inline appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

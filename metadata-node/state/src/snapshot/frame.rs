@@ -38,6 +38,7 @@ use crate::cluster::node::Node;
 use crate::feature_level::FeatureLevel;
 use crate::group::TopicChange;
 use crate::log::append_time::KeptAppendTime;
+use crate::log::inline::InlineRate;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::{Deletion, Interruption};
@@ -94,6 +95,7 @@ pub(super) enum Frame {
     Usage(UsageRow),
     TopicUsage(Vec<usage::TopicRow>),
     TokenUsage(Vec<usage::TokenRow>),
+    InlineUsage(Vec<usage::InlineRow>),
     UsageReporters(Vec<usage::ReporterRow>),
     /// The highest id of a Kafka producer that was assigned.
     LastKafkaProducer(KafkaProducerId),
@@ -105,6 +107,7 @@ pub(super) enum Frame {
     KafkaBatches(Vec<KafkaBatchesRow>),
     Inline(Vec<InlineRow>),
     InlineWindow(InlineWindowRow),
+    InlineRate(InlineRate),
     Transactions(Vec<TransactionRow>),
     TransactionParts(Vec<PartRow>),
     OpenRanges(Vec<OpenRangeRow>),

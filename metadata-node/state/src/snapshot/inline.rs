@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
-use crate::log::inline::{InlineMark, InlineSegment, InlineWindow};
+use crate::log::inline::{InlineMark, InlineRate, InlineSegment, InlineWindow};
 use crate::log::segment::SegmentNumber;
 
 /// Segment number, partitions, object.
@@ -46,4 +46,9 @@ pub(super) fn add_window(state: &mut State, row: &InlineWindowRow) -> Checked {
     state.inline_window = InlineWindow { assigned, growths, archived };
     let is_past = archived.is_none_or(|mark| state.inline_window.includes(&mark, state.log_time));
     require(is_past, "a mark of the archive ahead of the log")
+}
+
+pub(super) fn add_rate(state: &mut State, rate: InlineRate) -> Checked {
+    state.inline_rate = rate;
+    require(rate.time <= state.log_time, "an inline segment from the future")
 }

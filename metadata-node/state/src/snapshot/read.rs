@@ -279,6 +279,7 @@ impl StateReader {
             Frame::Usage(row) => usage::add_totals(&mut self.state, &row),
             Frame::TopicUsage(rows) => self.add_rows(rows, usage::add_topic),
             Frame::TokenUsage(rows) => self.add_rows(rows, usage::add_token),
+            Frame::InlineUsage(rows) => self.add_rows(rows, usage::add_inline),
             Frame::UsageReporters(rows) => self.add_rows(rows, usage::add_reporter),
             Frame::LastKafkaProducer(id) => {
                 self.state.kafka_producers.restore_last_id(id);
@@ -290,6 +291,7 @@ impl StateReader {
             Frame::KafkaBatches(rows) => self.add_rows(rows, kafka::add_batches),
             Frame::Inline(rows) => self.add_rows(rows, inline::add),
             Frame::InlineWindow(row) => inline::add_window(&mut self.state, &row),
+            Frame::InlineRate(rate) => inline::add_rate(&mut self.state, rate),
             Frame::Transactions(rows) => self.add_rows(rows, transaction::add),
             Frame::TransactionParts(rows) => self.add_rows(rows, transaction::add_part),
             Frame::OpenRanges(rows) => self.add_rows(rows, transaction::add_range),

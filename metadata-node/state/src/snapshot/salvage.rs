@@ -146,9 +146,11 @@ fn droppable(frame: &Frame) -> Option<Droppable> {
 
     let (name, needs, place) = match frame {
         Frame::QueueErrors(_) => ("error texts of queue", Informative, InQueue),
-        Frame::Usage(_) | Frame::TopicUsage(_) | Frame::TokenUsage(_) | Frame::UsageReporters(_) => {
-            ("usage", Informative, Alone)
-        }
+        Frame::Usage(_)
+        | Frame::TopicUsage(_)
+        | Frame::TokenUsage(_)
+        | Frame::InlineUsage(_)
+        | Frame::UsageReporters(_) => ("usage", Informative, Alone),
         Frame::Owners(_) => ("owners of shares", Informative, Alone),
         Frame::Group(_) => return Some(GROUP),
         Frame::Member(_) | Frame::ClassicGroup(_) | Frame::ClassicMember(_) => {

@@ -29,6 +29,9 @@ pub(super) type TopicRow = (bool, TopicId, Traffic);
 /// Whether for the last month, token, sum.
 pub(super) type TokenRow = (bool, TokenId, Traffic);
 
+/// Whether for the last month, topic or none for the total, bytes.
+pub(super) type InlineRow = (bool, Option<TopicId>, u64);
+
 /// Reporter, number and log time of its last report.
 pub(super) type ReporterRow = (u128, u64, Timestamp);
 
@@ -44,6 +47,12 @@ pub(super) fn topic_rows(period: &Period, is_last: bool) -> impl Iterator<Item =
 
 pub(super) fn token_rows(period: &Period, is_last: bool) -> impl Iterator<Item = TokenRow> {
     period.tokens.iter().map(move |(token, traffic)| (is_last, token.clone(), *traffic))
+}
+
+pub(super) fn inline_rows(period: &Period, is_last: bool) -> impl Iterator<Item = InlineRow> {
+    let total = (period.inline_bytes > 0).then_some((is_last, None, period.inline_bytes));
+    let topics = period.inline_topics.iter().map(move |(topic, bytes)| (is_last, Some(*topic), *bytes));
+    total.into_iter().chain(topics)
 }
 
 pub(super) fn reporter_rows(usage: &Usage) -> impl Iterator<Item = ReporterRow> {
@@ -75,6 +84,19 @@ pub(super) fn add_token(state: &mut State, (is_last, token, traffic): TokenRow) 
     require(usage.month.is_some() && state.tokens.has_account(&token), "usage of an unknown token")?;
     let period = if is_last { &mut usage.last } else { &mut usage.this };
     require(period.tokens.insert(token, traffic).is_none(), "usage of a token twice")
+}
+
+/// Requires that the topics and the totals were read before.
+pub(super) fn add_inline(state: &mut State, (is_last, topic, bytes): InlineRow) -> Checked {
+    let usage = &mut state.usage;
+    require(usage.month.is_some(), "inline usage without a month")?;
+    let period = if is_last { &mut usage.last } else { &mut usage.this };
+    let Some(topic) = topic else {
+        return require(std::mem::replace(&mut period.inline_bytes, bytes) == 0, "inline usage twice");
+    };
+
+    require(state.topics.get(topic).is_some(), "usage of an unknown topic")?;
+    require(period.inline_topics.insert(topic, bytes).is_none(), "usage of a topic twice")
 }
 
 pub(super) fn add_reporter(state: &mut State, (id, number, at): ReporterRow) -> Checked {

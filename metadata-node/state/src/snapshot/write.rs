@@ -100,6 +100,9 @@ fn write_frames(state: &State, to: &mut dyn Write) -> io::Result<()> {
     if let Some(row) = inline::window_row(state) {
         frames.put(&Frame::InlineWindow(row))?;
     }
+    if state.inline_rate.bytes > 0 {
+        frames.put(&Frame::InlineRate(state.inline_rate))?;
+    }
     write_transactions(state, &mut frames)?;
     write_queues(&state.groups.queues, &mut frames)?;
     frames.put_rows(state.tables.by_id.clone().into_iter(), Frame::Tables)?;
@@ -213,6 +216,7 @@ fn write_usage(usage: &Usage, frames: &mut Frames<'_>) -> io::Result<()> {
     for (period, is_last) in [(&usage.this, false), (&usage.last, true)] {
         frames.put_rows(usage::topic_rows(period, is_last), Frame::TopicUsage)?;
         frames.put_rows(usage::token_rows(period, is_last), Frame::TokenUsage)?;
+        frames.put_rows(usage::inline_rows(period, is_last), Frame::InlineUsage)?;
     }
     frames.put_rows(usage::reporter_rows(usage), Frame::UsageReporters)
 }

@@ -2,6 +2,7 @@
 //! `record_lifecycle`.
 
 mod level_12;
+pub(crate) mod rate;
 
 use std::collections::{BTreeMap, BTreeSet};
 

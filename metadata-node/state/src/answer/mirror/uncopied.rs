@@ -46,6 +46,7 @@ fn of_cluster(state: &State) -> Vec<(Uncopied, u64)> {
         cluster: _,
         sessions: _,
         inline_window: _,
+        inline_rate: _,
         jobs: _,
         compactions: _,
         mirrors: _,

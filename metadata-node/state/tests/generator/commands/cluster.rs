@@ -19,6 +19,7 @@ const SETTINGS: &[(&str, u32, &[&str])] = &[
     ("idempotency.max", 2, &["2", "20"]),
     ("idempotency.window.ms", 2, &["5000", "60000"]),
     ("inline.bytes", 10, &["1000", "100000"]),
+    ("inline.bytes.per.second", 16, &["0", "100"]),
     ("kafka.producer.partitions.max", 8, &["3", "20"]),
     ("kafka.producer.window.ms", 8, &["5000", "60000"]),
     ("kafka.transaction.id.window.ms", 12, &["5000", "60000"]),

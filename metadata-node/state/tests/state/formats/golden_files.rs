@@ -12,6 +12,7 @@ use carnax_metadata_state::{Command, Entry, FeatureLevel, invariant};
 
 pub(crate) use self::levels_1_to_4::{cluster_with_jobs, cluster_with_producers, log_entry};
 pub(crate) use self::maintenance::cluster_with_maintenance;
+use crate::inline::rate;
 use crate::kafka_producers::interruptions;
 use crate::levels::{
     acls, ended_access, feature_level_7, feature_level_8, feature_level_9, feature_level_10,
@@ -185,6 +186,7 @@ fn later_examples() -> Vec<Example> {
             interruptions::golden().1,
             &["includes_restore", "last_kafka_producer_at_rename", "kafka_batches"],
         ),
+        example("-inline-rate", rate::golden().0, rate::golden().1, &["inline_usage", "inline_rate"]),
         example(
             "-transaction-waits",
             transactions::waits::golden().0,
