@@ -39,6 +39,8 @@ x-metadata-environment: &metadata-environment
   CARNAX_NODE_HTTP_LISTEN: 0.0.0.0:7101
   CARNAX_NODE_DIR: /var/lib/carnax
   CARNAX_BOOTSTRAP: *nodes
+  # Taken from your shell. With `quorum`, small appends to new topics take a few milliseconds: docs/kafka/README.md.
+  CARNAX_TOPIC_DEFAULT_DURABILITY:
   # All containers run on one machine. For several machines, see docs/security/tls.md.
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"
 

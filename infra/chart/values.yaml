@@ -40,6 +40,9 @@ serviceAccount:
   # For a cloud role, such as eks.amazonaws.com/role-arn.
   annotations: {}
 
+# The append.durability of new topics: bucket, or quorum for small appends in a few milliseconds (docs/kafka/README.md). Default: bucket.
+durability: ""
+
 # Variables of all servers (docs/reference/settings.md).
 settings: {}
 

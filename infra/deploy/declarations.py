@@ -34,6 +34,10 @@ def check_against_cluster(carnax: CommandLine, manifest: Manifest) -> None:
 
 
 def declare(carnax: CommandLine, manifest: Manifest, outputs: Mapping[str, Json], record: Record, confirm: Confirm) -> None:
+    # A topic gets the default when it is created.
+    if manifest.durability:
+        carnax.text("cluster", "settings", f"topic.default.append.durability={manifest.durability}")
+
     topics = {topic["name"]: topic for topic in carnax.json("topic", "list")}
     # The list omits the audit log, which only the cluster can create.
     if AUDIT in manifest.all_topics() or any(topic == AUDIT for topic, _ in record.get("wakeups", [])):

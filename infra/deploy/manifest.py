@@ -78,6 +78,7 @@ class Manifest:
     aws: dict[str, Json] = field(default_factory=dict)
     localstack: dict[str, Json] = field(default_factory=dict)
     state_bucket: str | None = None
+    durability: str | None = None
 
     def variables(self) -> dict[str, Json]:
         """The variables of both environments that need no built program."""
@@ -156,6 +157,8 @@ def parse(text: str) -> Manifest:
             raise Failure(f"invalid {name} {value!r}: expected 3 to 63 lower-case letters, digits, dots and hyphens")
     if manifest.state_bucket and manifest.state_bucket == manifest.aws.get("bucket"):
         raise Failure("state_bucket is the bucket of the records: expected another one")
+    if manifest.durability not in (None, "bucket", "quorum"):
+        raise Failure(f"invalid durability {manifest.durability!r}: expected bucket or quorum")
     convert(manifest.aws.get("iam_admins", []), list[str], "aws.iam_admins")
     if "glue_database" in manifest.localstack:
         raise Failure(f"localstack.glue_database: {NO_GLUE}; move the entry to [aws]")

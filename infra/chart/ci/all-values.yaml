@@ -4,6 +4,7 @@ image: { pullSecrets: [{ name: registry }] }
 adminToken: { secret: own-token }
 tls: { source: cert-manager, issuerRef: { name: company, kind: ClusterIssuer }, hosts: [carnax.example.com, 192.0.2.1] }
 serviceAccount: { annotations: { eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/carnax" } }
+durability: quorum
 settings: { CARNAX_LOG_JSON: true, CARNAX_BACKUP_BYTES: 8000000 }
 metadata:
   <<: &pod

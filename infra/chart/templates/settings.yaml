@@ -8,6 +8,7 @@
   "CARNAX_METADATA" (join "," $nodes)
   "CARNAX_OBJECT_STORE" $store.url
   "CARNAX_S3_PATH_STYLE" $store.pathStyle
+  "CARNAX_TOPIC_DEFAULT_DURABILITY" .Values.durability
   "AWS_REGION" $store.region
   "AWS_ENDPOINT_URL_S3" $store.endpoint
   "CARNAX_PLAINTEXT_BETWEEN_MACHINES" (not (and .Values.tls.betweenServers .Values.tls.clients)) }}
