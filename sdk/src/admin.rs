@@ -69,6 +69,7 @@ pub use table::{
 pub use table_version::{TableVersion, TableVersions};
 pub use token::{AlterToken, NewToken};
 pub use topic::AlterTopic;
+pub use usage::{SmallAppends, SmallAppendsCost, TopicSmallAppends};
 
 /// Creates, describes, changes and deletes resources. When a call returns, its effect is visible through every
 /// frontend.

@@ -22,6 +22,7 @@ ALWAYS: Allowed = {
         *fields("/v1/cluster", "metadata.leader", "metadata.term", "metadata.applied", "metadata.backup_waiting_seconds"),
         "/v1/cluster/frontends frontends*",
     ],
+    "the promoted cluster can have fewer nodes, between which records cross zones": fields("/v1/usage/small-appends", "*dollars"),
     "the former primary has had a fence and a standby": fields("/v1/cluster", "healthy", "reasons*", "concerns*"),
     "time passes": [
         *fields("/v1/cluster", "metadata.log_time", "notices*"),

@@ -127,6 +127,7 @@ use modifiers::{AccessToken, DryRuns, OptionalFields, Parameters, Problems, Requ
         tokens::disabled::disable,
         tokens::disabled::enable,
         usage::describe,
+        usage::small_appends::describe,
         operations::health,
         operations::readiness,
         operations::metrics,

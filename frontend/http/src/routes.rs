@@ -172,6 +172,7 @@ routes! { API, api_routes:
     get "/v1/cluster/frontends" Cluster(Describe) => cluster::frontends;
     get "/v1/cluster/maintenance" Cluster(Describe) => cluster::maintenance;
     get "/v1/usage" Cluster(Describe) => usage::describe;
+    get "/v1/usage/small-appends" Cluster(Describe) => usage::small_appends::describe;
     post "/v1/cluster/nodes" Cluster(Admin) => cluster::add_node;
     delete "/v1/cluster/nodes/{node}" Cluster(Admin) => cluster::remove_node;
     post "/v1/cluster/leader" Cluster(Admin) => cluster::transfer_leadership;

@@ -430,6 +430,7 @@ fn router(inner: &Arc<Inner>) -> Router {
         .unary(query(inner, |state, _: &DescribeSettings| Ok(answer::describe_settings(state))))
         .unary(command!(inner, ReportUsage => UsageReported))
         .unary(timed_query(inner, answer::describe_usage))
+        .unary(timed_query(inner, answer::describe_inline_usage))
 }
 
 fn topic_routes(router: Router, inner: &Arc<Inner>) -> Router {

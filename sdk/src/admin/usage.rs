@@ -2,13 +2,56 @@
 
 use carnax_core::http::UsageResponse;
 use carnax_core::metadata::UsageMonth;
+use carnax_core::topic::TopicName;
 use http::Method;
+use serde::{Deserialize, Serialize};
 
 use super::Admin;
 use crate::error::RequestError;
 use crate::transport::ApiRequest;
 
+/// The small appends of a month to topics with `append.durability=quorum`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SmallAppends {
+    /// Those of all topics, including deleted ones.
+    pub total: SmallAppendsCost,
+    /// Up to 100 topics, with the most bytes first.
+    pub topics: Vec<TopicSmallAppends>,
+}
+
+/// The small appends to a topic.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TopicSmallAppends {
+    /// The topic name.
+    pub topic: TopicName,
+    /// Their bytes and cost.
+    pub cost: SmallAppendsCost,
+}
+
+/// Records that were sent to the metadata nodes instead of the object store.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SmallAppendsCost {
+    /// Bytes of their batches.
+    pub bytes: u64,
+    /// Estimated cost of their traffic between zones, in US dollars.
+    pub dollars: f64,
+    /// The part of that cost which batches of 1 MiB would have saved.
+    pub saving_dollars: f64,
+}
+
 impl Admin {
+    /// Returns what small appends have cost in a month, which [`usage`](Self::usage) does not include.
+    ///
+    /// # Errors
+    /// `feature_level_too_low` below level 16, `route_not_found` from frontends up to version 0.6; any other [`RequestError`].
+    pub async fn small_appends(&self, month: UsageMonth) -> Result<SmallAppends, RequestError> {
+        let path = format!("/v1/usage/small-appends?month={}", name_of(month));
+        self.send(&ApiRequest::new(Method::GET, path), true).await?.json()
+    }
+
     /// Returns the usage and the cost of a month, in total and per topic and token. The total number of requests to the
     /// object store is exact; the shares of topics and tokens are estimates.
     ///
@@ -17,10 +60,7 @@ impl Admin {
     /// # Errors
     /// Any [`RequestError`].
     pub async fn usage(&self, month: UsageMonth) -> Result<UsageResponse, RequestError> {
-        let month = match month {
-            UsageMonth::This => "this",
-            UsageMonth::Last => "last",
-        };
+        let month = name_of(month);
         let mut all = self.usage_page(month, "").await?;
         loop {
             let after_topic = all.next_after_topic.take();
@@ -44,5 +84,12 @@ impl Admin {
     async fn usage_page(&self, month: &str, after: &str) -> Result<UsageResponse, RequestError> {
         let request = ApiRequest::new(Method::GET, format!("/v1/usage?month={month}{after}"));
         self.send(&request, true).await?.json()
+    }
+}
+
+fn name_of(month: UsageMonth) -> &'static str {
+    match month {
+        UsageMonth::This => "this",
+        UsageMonth::Last => "last",
     }
 }

@@ -1,7 +1,9 @@
 //! `carnax cluster usage`: monthly usage and cost.
 
-use carnax::{Admin, TokenUsageResponse, TopicUsageResponse, UsageMonth, UsageResponse};
+use carnax::admin::{SmallAppends, TopicSmallAppends};
+use carnax::{Admin, ErrorCode, TokenUsageResponse, TopicUsageResponse, UsageMonth, UsageResponse};
 use clap::Args;
+use serde::Serialize;
 
 use crate::output::{Output, table};
 use crate::words::{bytes, counted};
@@ -14,14 +16,30 @@ pub(crate) struct Usage {
     last_month: bool,
 }
 
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    usage: UsageResponse,
+    /// Absent if the cluster is too old to count them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    small_appends: Option<SmallAppends>,
+}
+
 impl Usage {
     pub(crate) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let month = if self.last_month { UsageMonth::Last } else { UsageMonth::This };
-        Ok(out.document(&admin.usage(month).await?, description)?)
+        let usage = admin.usage(month).await?;
+        let small_appends = match admin.small_appends(month).await {
+            Err(error) if error.is(ErrorCode::FeatureLevelTooLow) || error.is(ErrorCode::RouteNotFound) => {
+                None
+            }
+            result => Some(result?),
+        };
+        Ok(out.document(&Report { usage, small_appends }, description)?)
     }
 }
 
-fn description(usage: &UsageResponse) -> String {
+fn description(Report { usage, small_appends }: &Report) -> String {
     let requests = &usage.object_store_requests;
     let cost = &usage.cost;
     let traffic = &usage.traffic;
@@ -46,11 +64,26 @@ fn description(usage: &UsageResponse) -> String {
         counted(traffic.records_out, "record"),
         bytes(traffic.bytes_out),
     );
+    let small_appends = small_appends.as_ref().filter(|small| small.total.bytes > 0);
+    if let Some(SmallAppends { total, .. }) = small_appends {
+        text.push_str(&format!(
+            "quorum    {} of small appends between zones: ${:.4}; batches of 1 MiB would save ${:.4}\n",
+            bytes(total.bytes),
+            total.dollars,
+            total.saving_dollars,
+        ));
+    }
+
     if !usage.topics.is_empty() {
         let heading =
             ["topic", "records in", "in", "records out", "out", "stored", "requests ~", "dollars ~"];
         text.push('\n');
         text.push_str(&table(&heading, usage.topics.iter().map(topic_row)));
+    }
+    if let Some(small) = small_appends.filter(|small| !small.topics.is_empty()) {
+        let heading = ["topic", "small appends", "further dollars ~", "saving with large batches ~"];
+        text.push('\n');
+        text.push_str(&table(&heading, small.topics.iter().map(small_appends_row)));
     }
     if !usage.tokens.is_empty() {
         let heading = ["token", "records in", "in", "records out", "out", "requests ~", "dollars ~"];
@@ -70,6 +103,15 @@ fn topic_row(usage: &TopicUsageResponse) -> Vec<String> {
         bytes(usage.stored_bytes),
         usage.object_store_requests.total().to_string(),
         format!("{:.4}", usage.cost.requests_dollars + usage.cost.storage_dollars_per_month),
+    ]
+}
+
+fn small_appends_row(TopicSmallAppends { topic, cost, .. }: &TopicSmallAppends) -> Vec<String> {
+    vec![
+        topic.to_string(),
+        bytes(cost.bytes),
+        format!("{:.4}", cost.dollars),
+        format!("{:.4}", cost.saving_dollars),
     ]
 }
 

@@ -1,5 +1,7 @@
 //! `GET /v1/usage`: usage and cost.
 
+pub(crate) mod small_appends;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

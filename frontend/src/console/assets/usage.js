@@ -16,8 +16,10 @@ export async function usage({ main, signal }) {
   await repeat(REFRESH_INTERVAL, signal, async () => {
     try {
       const response = await get(["usage"], null, signal);
-      shown.replaceChildren(totals(response));
-      topics.update(response.topics ?? []);
+      const small = await smallAppends(signal);
+      const smallCosts = new Map(small.topics.map((row) => [row.topic, row.cost]));
+      shown.replaceChildren(totals(response, small.total));
+      topics.update((response.topics ?? []).map((row) => ({ ...row, small: smallCosts.get(row.topic) })));
       tokens.update(response.tokens ?? []);
       tables.hidden = false;
     } catch (error) {
@@ -31,9 +33,19 @@ export async function usage({ main, signal }) {
   });
 }
 
-function totals({ month, log_time: until, traffic = {}, object_store_requests: sent = {}, stored_bytes: stored, dead_bytes: dead, cost = {} }) {
+/** Clusters below feature level 16 do not count small appends. */
+async function smallAppends(signal) {
+  try {
+    return await get(["usage", "small-appends"], null, signal);
+  } catch (error) {
+    if (error.status !== 404 && error.code !== "feature_level_too_low") throw error;
+    return { topics: [] };
+  }
+}
+
+function totals({ month, log_time: until, traffic = {}, object_store_requests: sent = {}, stored_bytes: stored, dead_bytes: dead, cost = {} }, small) {
   const { requests_dollars: requests, storage_dollars_per_month: storage } = cost;
-  const total = (requests ?? 0) + (storage ?? 0);
+  const total = (requests ?? 0) + (storage ?? 0) + (small?.dollars ?? 0);
   return h(
     "div",
     null,
@@ -41,6 +53,7 @@ function totals({ month, log_time: until, traffic = {}, object_store_requests: s
     definitions([
       ["Requests this month", money(requests)],
       ["Storage per month", money(storage)],
+      ...(small?.bytes ? [["Small appends this month", `${money(small.dollars)}; batches of 1 MiB would save ${money(small.saving_dollars)}`]] : []),
       ["Total", h("strong", null, money(total))],
       ["Stored", bytes(stored)],
       ["To be deleted", bytes(dead)],
@@ -54,8 +67,8 @@ function totals({ month, log_time: until, traffic = {}, object_store_requests: s
 }
 
 /** The cost of a topic per month, or of the object store requests of a token. */
-function cost({ cost: topicCost, requests_dollars: requests }) {
-  return topicCost ? topicCost.requests_dollars + topicCost.storage_dollars_per_month : requests;
+function cost({ cost: topicCost, requests_dollars: requests, small }) {
+  return topicCost ? topicCost.requests_dollars + topicCost.storage_dollars_per_month + (small?.dollars ?? 0) : requests;
 }
 
 function columns(title, cell) {
