@@ -176,9 +176,10 @@ pub struct AppendSettings {
     pub linger: Option<Duration>,
     /// Average bytes per second that may be sent to the metadata nodes instead of the object store, for topics
     /// with append.durability=quorum; further records are uploaded. This budget also covers uploads above 128 KiB that would wait
-    /// for --puts-per-second. Each MB/s that is used costs about 140 dollars per month in traffic between zones on AWS.
-    #[arg(long, env = "CARNAX_INLINE_BYTES_PER_SECOND", value_name = "BYTES", default_value = "256KiB", value_parser = parse_bytes)]
-    pub inline_bytes_per_second: u64,
+    /// for --puts-per-second. Each MB/s that is used costs about 140 dollars per month in traffic between zones on AWS
+    /// [default: 256KiB for writers that do not wait for their responses, and no limit for the others]
+    #[arg(long, env = "CARNAX_INLINE_BYTES_PER_SECOND", value_name = "BYTES", value_parser = parse_bytes)]
+    pub inline_bytes_per_second: Option<u64>,
     /// Maximum number of concurrent segment uploads.
     #[arg(long, env = "CARNAX_UPLOADS_MAX", value_name = "N", default_value = "8", value_parser = parse_count)]
     pub uploads_max: usize,

@@ -12,6 +12,7 @@ use super::deferred_close::DeferredClose;
 use super::failed_appends::FailedAppends;
 use super::incoming::Incoming;
 use super::recreated_topics::RecreatedTopics;
+use super::request_window::RequestWindow;
 use super::throttle::AppendThrottle;
 use super::transaction_numbers::TransactionNumbers;
 
@@ -33,6 +34,7 @@ pub(crate) struct ConnectionState {
     pub(crate) failed_forwards: FailedBatches,
     pub(crate) failed_submissions: Arc<FailedBatches>,
     pub(crate) recreated_topics: RecreatedTopics,
+    pub(crate) request_window: RequestWindow,
     pub(crate) transaction_numbers: TransactionNumbers,
     /// The id of the first transactional append. Appends that wait to be read are taken to have it too.
     pub(crate) transactional_id: OnceLock<TransactionalId>,
@@ -53,6 +55,7 @@ impl ConnectionState {
             failed_forwards: FailedBatches::default(),
             failed_submissions: Arc::default(),
             recreated_topics: RecreatedTopics::default(),
+            request_window: RequestWindow::default(),
             transaction_numbers: TransactionNumbers::default(),
             transactional_id: OnceLock::new(),
         }

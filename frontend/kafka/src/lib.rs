@@ -38,6 +38,7 @@ mod lanes;
 mod memory;
 mod recreated_topics;
 mod reply;
+mod request_window;
 mod response_spacing;
 mod server;
 mod session;

@@ -54,3 +54,4 @@ pub use context::{AppendContext, draining};
 pub use pipeline::{run_pipeline, submissions};
 pub use schedule::upload_load::UploadLoad;
 pub use slow_writers::{Batching, BudgetWait};
+pub use submission::Sending;

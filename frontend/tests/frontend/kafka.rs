@@ -24,6 +24,7 @@ mod refusals;
 mod repeated;
 mod scram;
 mod share_groups;
+mod small_appends;
 mod stalled;
 mod tools;
 mod topic_ids;

@@ -149,7 +149,10 @@ impl FrontendHost {
             voters: scenario.voters(),
             clock: SimulatedClock::default(),
             linger: scenario.linger,
-            inline_bytes_per_second: scenario.inline.map(|limits| limits.bytes_per_second),
+            inline_bytes_per_second: scenario
+                .inline
+                .filter(|limits| !limits.is_rate_of_nodes)
+                .map(|limits| limits.bytes_per_second),
             entropy: Arc::new(SeededEntropy::new(seed)),
             bug,
             roles,
@@ -175,9 +178,7 @@ impl FrontendHost {
         settings.access = Some(admin_token().map_or(AccessRule::OpenToTheNetwork, |_| AccessRule::Tokens));
         settings.tls = plaintext();
         settings.append.linger = (!self.linger.is_zero()).then_some(self.linger);
-        if let Some(rate) = self.inline_bytes_per_second {
-            settings.append.inline_bytes_per_second = rate;
-        }
+        settings.append.inline_bytes_per_second = self.inline_bytes_per_second;
         if self.has_mirror {
             let sasl = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=token";
             let login =

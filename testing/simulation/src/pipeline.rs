@@ -73,9 +73,12 @@ fn settings(scenario: &Scenario, pipeline: Pipeline) -> AlterSettingsRequest {
         ("queue.unfinished.max", pipeline.unfinished_max),
         ("inline.bytes", scenario.inline.map(|limits| limits.bytes)),
     ];
+    let limits = scenario.inline.filter(|limits| limits.is_rate_of_nodes);
+    let rate = limits.map(|limits| ("inline.bytes.per.second", Some(limits.bytes_per_second)));
+    let settings = settings.into_iter().chain(rate);
     let settings =
         settings.map(|(name, value)| (name.to_owned(), value.map(|it| ConfigValue(it.to_string()))));
-    AlterSettingsRequest { settings: settings.into() }
+    AlterSettingsRequest { settings: settings.collect() }
 }
 
 /// Appends outside of transactions until the faults end.

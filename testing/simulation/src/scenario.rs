@@ -88,6 +88,8 @@ const CONSUMER_PROTOCOL_SEEDS: u64 = 9_000_000;
 const QUORUM_SEEDS: u64 = 10_000_000;
 /// From this seed on, there may be pauses, long outages, event streams, and Kafka clients during a restore.
 const OUTAGE_SEEDS: u64 = 12_000_000;
+/// From here on, the metadata nodes limit the rate of small appends in the seeds with transactions.
+const INLINE_RATE_SEEDS: u64 = 25_000_000;
 /// The smallest `inline.bytes` of seeds with inline segments of up to 128 KiB.
 const LARGER_INLINE_BYTES: u64 = 300_000;
 /// A short `idempotency.window.ms`. Clients retry for less than half of it.
@@ -225,6 +227,8 @@ pub(crate) struct InlineLimits {
     pub(crate) offsets: u64,
     /// `--inline-bytes-per-second`
     pub(crate) bytes_per_second: u64,
+    /// Whether that rate is `inline.bytes.per.second` instead, and the frontends have their default.
+    pub(crate) is_rate_of_nodes: bool,
 }
 
 impl InlineLimits {
@@ -301,7 +305,11 @@ impl Scenario {
             return scenario;
         }
         if let Some(scenario) = Self::draw_pipeline(seed) {
-            return scenario.draw_combined().unwrap_or_else(|| scenario.draw_tables());
+            let mut scenario = scenario.draw_combined().unwrap_or_else(|| scenario.draw_tables());
+            if let Some(limits) = &mut scenario.inline {
+                limits.is_rate_of_nodes = seed >= INLINE_RATE_SEEDS;
+            }
+            return scenario;
         }
         let mut scenario = Self::draw_base(seed);
         if scenario.disks_lost_at.is_some() {
@@ -369,6 +377,7 @@ impl Scenario {
             bytes: 2_000 + random.below(40_000),
             offsets: 10 + random.below(200),
             bytes_per_second: 500 + random.below(20_000),
+            is_rate_of_nodes: false,
         };
         if random.chance(200) {
             return;
@@ -381,7 +390,7 @@ impl Scenario {
         {
             // Many small appends during this time, which the restored cluster will lack.
             self.offset_margin = 0;
-            limits = InlineLimits { bytes: 100_000, offsets: 40, bytes_per_second: 100_000 };
+            limits = InlineLimits { bytes: 100_000, offsets: 40, bytes_per_second: 100_000, ..limits };
             self.operations.delay_archive(*lost_at, ARCHIVE_DELAY);
             *lost_at += ARCHIVE_DELAY;
             self.faults_end += ARCHIVE_DELAY;

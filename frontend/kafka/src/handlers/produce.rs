@@ -36,6 +36,7 @@ use crate::engines::Answer;
 use crate::error;
 use crate::failed_appends::awaits_retry;
 use crate::frame_reader::PRODUCE_OVERHEAD_BYTES;
+use crate::request_window::PendingRequest;
 use crate::server::{KafkaServer, report};
 use rules::Rules;
 
@@ -61,6 +62,7 @@ pub(crate) struct Sender {
     pub(crate) connection: Arc<ConnectionState>,
     pub(crate) peer: IpAddr,
     pub(crate) arrived: Instant,
+    pub(crate) request: PendingRequest,
 }
 
 /// Why the records of a partition were not appended.
@@ -148,7 +150,16 @@ pub(crate) async fn submit(
             }
             let producers = server.cluster().await.check_producers();
             let failed = &sender.connection.failed_submissions;
-            accept.submit_partitions(appends, &producers, failed, memory, caller.account()).await
+            accept
+                .submit_partitions(
+                    appends,
+                    &producers,
+                    failed,
+                    memory,
+                    caller.account(),
+                    sender.request.sending,
+                )
+                .await
         }
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };

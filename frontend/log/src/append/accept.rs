@@ -39,7 +39,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::acknowledge::Appended;
 use super::context::{AppendContext, draining};
-use super::submission::{Content, Submission, SubmissionGroup};
+use super::submission::{Content, Sending, Submission, SubmissionGroup};
 use crate::fetch::respond::ResponseLimit;
 use atomic::AtomicAppend;
 use deduplication::Deduplication;
@@ -267,6 +267,7 @@ impl AppendRequest {
             token: self.token.clone(),
             cause: Cause::current(),
             order: None,
+            sending: Sending::Waits,
         }
     }
 

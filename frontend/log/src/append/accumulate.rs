@@ -13,7 +13,7 @@ use carnax_rpc::{Routing, UnitCommit};
 
 use super::acknowledge::{RecordRange, UnitAck, WaitingRequest};
 use super::subjects::Subjects;
-use super::submission::{BATCH_FOOTER_BYTES, Content, SharedRecords, Submission};
+use super::submission::{BATCH_FOOTER_BYTES, Content, Sending, SharedRecords, Submission};
 use super::topic_batch_builder::TopicBatchBuilder;
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
 
@@ -77,6 +77,8 @@ pub(crate) struct OpenSegment {
     commit_bytes: usize,
     /// Whether all topics with records have `append.durability=quorum`.
     has_quorum: bool,
+    /// Upper bound of the bytes of writers that wait for their responses.
+    awaited_bytes: u64,
     subjects: Subjects,
 }
 
@@ -119,6 +121,7 @@ impl OpenSegment {
             shared_batches: 0,
             commit_bytes: 0,
             has_quorum: true,
+            awaited_bytes: 0,
             subjects: Subjects::default(),
         }
     }
@@ -145,6 +148,11 @@ impl OpenSegment {
             + submissions.iter().map(|submission| submission.content.object_bytes_max()).sum::<u64>()
     }
 
+    /// Upper bound of the bytes of writers that wait for their responses.
+    pub(crate) fn awaited_bytes(&self) -> u64 {
+        self.awaited_bytes
+    }
+
     pub(crate) fn subjects(&self) -> &Subjects {
         &self.subjects
     }
@@ -166,8 +174,11 @@ impl OpenSegment {
 
     /// Adds a submission as a separate unit or to a shared one.
     pub(crate) fn push(&mut self, submission: Submission, now: Duration) {
-        let Submission { content, reply, memory, token, cause, order } = submission;
+        let Submission { content, reply, memory, token, cause, order, sending } = submission;
         self.has_quorum &= content.has_quorum();
+        if self.has_quorum && sending == Sending::Waits {
+            self.awaited_bytes += content.object_bytes_max();
+        }
         self.subjects.add(&content);
         let (position, ranges) = match content {
             Content::Unit(mut unit) => {

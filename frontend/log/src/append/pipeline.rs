@@ -16,7 +16,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::limits;
 use carnax_rpc::{ProducerStamp, level};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -32,7 +31,7 @@ use super::commit::Committer;
 use super::context::AppendContext;
 use super::in_flight::InFlightSegment;
 use super::schedule::close::CloseSchedule;
-use super::schedule::inline_budget::InlineBudget;
+use super::schedule::inline_budget::{self, InlineBudget};
 use super::sequence::Sequencer;
 use super::submission::{Submission, SubmissionGroup};
 
@@ -53,15 +52,15 @@ struct AppendPipeline {
     /// Queries for predecessors that may have gone to other frontends. `None`: not stored in time.
     predecessors: FuturesUnordered<BoxFuture<'static, Option<ProducerStamp>>>,
     open: OpenSegment,
-    /// Small appends that wait for no upload. It shares no subject with `open`.
+    /// Small appends that wait for no upload. The three open segments share no subject.
     small: OpenSegment,
+    /// Small appends that follow an upload in progress.
+    following: OpenSegment,
     schedule: CloseSchedule,
     /// The claim of the start allowance, while it is in progress. A frontend tries it once.
     allowance: Option<BoxFuture<'static, Result<(), ClaimError>>>,
     has_claimed_allowance: bool,
     inline: InlineBudget,
-    /// The largest inline segment at the feature level of the cluster, as far as that is known.
-    inline_bytes_max: u64,
     /// Whether there was an append to a topic with `append.durability=quorum`. Until then, the level is not queried.
     has_seen_quorum: bool,
     next_number: u64,
@@ -83,7 +82,8 @@ pub fn run_pipeline(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let client = Arc::clone(&context.client);
-        let mut upgraded = pin!(client.wait_for_level(level::LARGE_INLINE).fuse());
+        // Keeps `level_seen` current until the cluster has the last level that affects small appends.
+        let mut upgraded = pin!(client.wait_for_level(level::INLINE_RATE).fuse());
         let mut pipeline = AppendPipeline::new(context, submissions);
         loop {
             let next_timer = pipeline.advance();
@@ -98,9 +98,7 @@ pub fn run_pipeline(
             };
             tokio::select! {
                 biased;
-                () = &mut upgraded, if pipeline.has_seen_quorum => {
-                    pipeline.inline_bytes_max = limits::INLINE_SEGMENT_BYTES_MAX as u64;
-                }
+                () = &mut upgraded, if pipeline.has_seen_quorum => {}
                 (committer, result) = completed(&mut pipeline.session_call) => {
                     pipeline.session_call = None;
                     pipeline.committer = Some(committer);
@@ -132,7 +130,7 @@ impl AppendPipeline {
         let spread = context.entropy.next_u64();
         let sequencer = Sequencer::new(context.settings.sequence_hold);
         let schedule = CloseSchedule::new(&context.settings);
-        let inline = InlineBudget::new(context.settings.inline_bytes_per_second);
+        let inline_rate = context.settings.inline_bytes_per_second.unwrap_or(inline_budget::BYTES_PER_SECOND);
         Self {
             context,
             submissions,
@@ -141,11 +139,11 @@ impl AppendPipeline {
             predecessors: FuturesUnordered::new(),
             open: OpenSegment::new(spread),
             small: OpenSegment::new(spread),
+            following: OpenSegment::new(spread),
             schedule,
             allowance: None,
             has_claimed_allowance: false,
-            inline,
-            inline_bytes_max: limits::INLINE_SEGMENT_BYTES_MAX_V0_2 as u64,
+            inline: InlineBudget::new(inline_rate),
             has_seen_quorum: false,
             next_number: 0,
             in_flight: VecDeque::new(),
@@ -160,6 +158,7 @@ impl AppendPipeline {
     fn is_done(&self) -> bool {
         let is_empty = self.open.is_empty()
             && self.small.is_empty()
+            && self.following.is_empty()
             && self.sequencer.is_empty()
             && self.in_flight.is_empty();
         self.input_closed && is_empty && self.session_call.is_none()

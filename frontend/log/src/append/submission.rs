@@ -31,6 +31,16 @@ pub struct Submission {
     pub cause: Cause,
     /// Set for the batch of an idempotent Kafka producer.
     pub(crate) order: Option<BatchOrder>,
+    pub(crate) sending: Sending,
+}
+
+/// Whether slow responses would lower the throughput of a writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sending {
+    /// It may have only a few requests in flight, and then waits for a response.
+    Waits,
+    /// It has shown that it keeps sending.
+    Continues,
 }
 
 /// Submissions in order, which share a segment if they fit into one.

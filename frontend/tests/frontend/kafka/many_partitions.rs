@@ -172,11 +172,12 @@ async fn a_remembered_partition_does_not_hide_that_its_topic_was_recreated() {
 async fn partitions_beyond_the_inline_bytes_of_a_query_are_read_by_the_next_fetch() {
     let frontend = start_with(|settings| {
         on_any_port(settings);
-        settings.append.inline_bytes_per_second = 32 << 20;
         settings.calls.try_timeout = settings.calls.deadline;
     })
     .await;
     frontend.metadata.allow_inline();
+    let rate = json!({ "settings": { "inline.bytes.per.second": 32 << 20 } });
+    frontend.call("PATCH", "/v1/cluster/settings", &[], rate.to_string()).await.ok();
     let topic = json!({ "partitions": 200, "config": { "append.durability": "quorum" } });
     assert!(frontend.call("PUT", "/v1/topics/t", &[], topic.to_string()).await.status.is_success());
     let mut kafka = KafkaClient::connect(&frontend).await;

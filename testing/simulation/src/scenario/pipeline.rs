@@ -148,6 +148,7 @@ impl Scenario {
             operations,
             has_kafka: true,
             inline: random.chance(500).then(|| InlineLimits {
+                is_rate_of_nodes: false,
                 bytes: 1_000 + random.below(8_000),
                 offsets: 20 + random.below(200),
                 bytes_per_second: 100_000,

@@ -112,7 +112,8 @@ impl Scenario {
         // Older feature levels do not tolerate wrong clocks.
         let has_upgrade = progress.commands.contains(&Command::Upgrade)
             && !progress.faults.iter().any(|fault| matches!(fault, LastingFault::WrongClock(..)));
-        let inline = InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000 };
+        let inline =
+            InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000, is_rate_of_nodes: false };
         let mut base = Self::draw_base(seed);
         base.log.entries_kept = pick(random, &LOG_ENTRIES_KEPT);
         Some(Self {

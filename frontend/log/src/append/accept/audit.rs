@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Accept, no_result};
 use crate::append::context::draining;
-use crate::append::submission::{Content, Submission};
+use crate::append::submission::{Content, Sending, Submission};
 use crate::append::unit::Unit;
 
 impl Accept {
@@ -55,6 +55,7 @@ impl Accept {
                 token: None,
                 cause: Cause::current(),
                 order: None,
+                sending: Sending::Waits,
             };
             self.submissions.send(vec![submission]).await.map_err(|_| draining())?;
             result.await.unwrap_or_else(|_| Err(no_result())).map(drop)

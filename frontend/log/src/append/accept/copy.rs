@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Accept, no_result};
-use crate::append::submission::{Content, Submission};
+use crate::append::submission::{Content, Sending, Submission};
 use crate::append::unit::Unit;
 
 #[derive(Debug)]
@@ -51,6 +51,7 @@ impl Accept {
                         token: None,
                         cause: Cause::current(),
                         order: None,
+                        sending: Sending::Continues,
                     });
                 }
                 results.push(async move {

@@ -35,7 +35,7 @@ use super::{Accept, no_result};
 use crate::append::acknowledge::Appended;
 use crate::append::context::draining;
 use crate::append::failed_batches::{BatchOrder, FailedBatches};
-use crate::append::submission::{Content, Submission};
+use crate::append::submission::{Content, Sending, Submission};
 use crate::append::unit::Unit;
 
 /// The record batches for one partition.
@@ -141,6 +141,7 @@ impl Accept {
         failed: &'a Arc<FailedBatches>,
         mut memory: OwnedSemaphorePermit,
         token: Option<&'a TokenId>,
+        sending: Sending,
     ) -> BoxFuture<'a, Vec<Result<SubmittedAppend, RefusedAppend>>> {
         Box::pin(async move {
             let (targets, results) = read_appends(appends);
@@ -183,6 +184,7 @@ impl Accept {
                                 token,
                                 cause: Cause::current(),
                                 order,
+                                sending,
                             });
                             Some(result)
                         }

@@ -4,6 +4,7 @@
 use carnax_core::problem::Problem;
 
 use super::AppendPipeline;
+use super::open::SmallSegment;
 use crate::append::acknowledge::UnitAck;
 use crate::append::failed_batches::BatchOrder;
 use crate::append::in_flight::{InFlightSegment, Stage};
@@ -69,10 +70,11 @@ impl AppendPipeline {
             let acks = std::mem::replace(&mut self.open, next).close().acks;
             self.fail_units(acks, problem);
         }
-        if failed.includes(self.small.subjects(), true) {
-            let next = self.new_segment();
-            let acks = std::mem::replace(&mut self.small, next).close().acks;
-            self.fail_units(acks, problem);
+        for kind in SmallSegment::ALL {
+            if failed.includes(self.small_segment(kind).subjects(), true) {
+                let acks = self.take_small(kind).close().acks;
+                self.fail_units(acks, problem);
+            }
         }
         // This takes only the groups that are queued now: later ones may have been sent after these results.
         for _ in 0..self.submissions.len() {

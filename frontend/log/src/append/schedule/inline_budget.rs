@@ -2,12 +2,17 @@
 //!
 //! Each byte of them is copied between the metadata nodes, usually between zones, which has a price. The budget also pays
 //! for uploads of segments that are too large for the metadata nodes, because these are cheaper per byte.
+//!
+//! The default budget applies only to writers that keep sending. A writer that waits would need an upload for each few
+//! requests, which costs more than their traffic.
 
 use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::time::Backoff;
 
+/// The default rate. Above it, shared uploads within the default PUT budget soon cost less.
+pub(crate) const BYTES_PER_SECOND: u64 = 256 * 1024;
 /// Bytes that are saved while fewer are sent, unless those of one second are more.
 const SAVED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// The time in which an empty budget becomes full, unless that would be more than the maximum.
@@ -46,19 +51,19 @@ impl InlineBudget {
         }
     }
 
-    /// Whether a segment of this size can be sent.
-    pub(crate) fn allows(&self, now: Duration, bytes: u64) -> bool {
-        self.time_until(now, bytes).is_zero()
-    }
-
-    /// The time until a segment of this size can be sent; the maximum if that is never.
+    /// The time until the budget pays for these bytes; the maximum if that is never.
     pub(crate) fn time_until(&self, now: Duration, bytes: u64) -> Duration {
         if bytes > self.saved_max {
             return Duration::MAX;
         }
         let missing = bytes.saturating_sub(self.saved_at(now));
         let micros = missing.saturating_mul(1_000_000).div_ceil(self.bytes_per_second.max(1));
-        Duration::from_micros(micros).max(self.paused_until.saturating_sub(now))
+        Duration::from_micros(micros)
+    }
+
+    /// The time until the metadata nodes may be asked again to store a segment.
+    pub(crate) fn pause(&self, now: Duration) -> Duration {
+        self.paused_until.saturating_sub(now)
     }
 
     /// Pays for a segment that is sent.
@@ -92,6 +97,12 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
     const KIB: u64 = 1024;
+
+    impl InlineBudget {
+        fn allows(&self, now: Duration, bytes: u64) -> bool {
+            self.time_until(now, bytes).is_zero() && self.pause(now).is_zero()
+        }
+    }
 
     #[test]
     fn an_empty_budget_is_used_again_as_soon_as_it_pays_for_a_segment() {

@@ -40,9 +40,9 @@ impl Writer {
     /// The three remedies. `put_price` is in nanodollars.
     pub(crate) fn remedies(&self, puts_per_second: f64, put_price: u64) -> String {
         let quorum = match self.has_quorum {
-            true => {
-                "let these `quorum` appends skip the upload (docs/concepts.md, \"Small appends\")".to_owned()
-            }
+            true => "let these `quorum` appends skip the upload, for example with a higher `inline.bytes.per.second` \
+                     (docs/log/rules.md, \"Small appends that need an upload\")"
+                .to_owned(),
             false => format!("run `carnax topic alter {} --config append.durability=quorum`", self.topic),
         };
         let batches = match self.client.starts_with(CONNECT_PREFIX) {

@@ -14,7 +14,7 @@ use crate::frontend::support::{DEADLINE, Frontend, wait_until};
 /// Starts a frontend that knows the feature level of the cluster. Returns the number of records in `q`.
 async fn start_at_level_12(inline_bytes_per_second: u64) -> (Arc<Frontend>, u64) {
     let frontend = start(|settings| {
-        settings.append.inline_bytes_per_second = inline_bytes_per_second;
+        settings.append.inline_bytes_per_second = Some(inline_bytes_per_second);
         settings.append.puts_per_second = Some(0.1);
         settings.calls.try_timeout = DEADLINE;
     });

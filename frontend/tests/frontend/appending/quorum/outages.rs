@@ -45,6 +45,24 @@ async fn wait_for_upload(frontend: &Frontend) {
 }
 
 #[tokio::test]
+async fn a_small_append_behind_an_upload_does_not_join_the_next_one() {
+    let frontend = start_with_topics(2 * DEADLINE).await;
+    let delays = [Duration::from_secs(2), 2 * DEADLINE].map(Fault::delay);
+    frontend.store.script(Verb::PutIfAbsent, delays);
+    let large = append(&frontend, ("q", 0), &"x".repeat(140_000), None);
+    wait_for_upload(&frontend).await;
+
+    // The only upload slot is busy, so this one stays in the open segment.
+    let other = append(&frontend, ("b", 0), "b", None);
+    append(&frontend, ("q", 1), "passes", None).await.unwrap().ok();
+    let small = append(&frontend, ("q", 0), "follows", None);
+
+    assert_eq!(large.await.unwrap().ok()["results"][0]["base_offset"], 0);
+    assert_eq!(small.await.unwrap().ok()["results"][0]["base_offset"], 1);
+    assert!(!other.is_finished());
+}
+
+#[tokio::test]
 async fn small_appends_pass_uploads_of_other_partitions() {
     let frontend = start_with_topics(2 * DEADLINE).await;
     frontend.store.script(Verb::PutIfAbsent, [Fault::delay(2 * DEADLINE)]);
