@@ -257,8 +257,14 @@ fn expected_voters(cluster: &ClusterResponse) -> usize {
 async fn check_ready(global: &GlobalOptions, endpoint: &str) -> anyhow::Result<String> {
     let mut global = global.with_timeout_max(READY_TIMEOUT_MAX);
     global.endpoint = vec![endpoint.to_owned()];
-    global.client()?.admin().ready().await?;
-    Ok("is ready".to_owned())
+    let admin = global.client()?.admin();
+    admin.ready().await?;
+
+    // An idle frontend does not know whether it can read. The check of the quorum reports other errors, such as a missing token.
+    match admin.probe_object_store().await {
+        Err(error) if error.is(ErrorCode::ObjectStoreUnavailable) => Err(error.into()),
+        _ => Ok("is ready".to_owned()),
+    }
 }
 
 fn check_quorum(cluster: &ClusterResponse) -> anyhow::Result<String> {

@@ -81,6 +81,7 @@ struct State {
     calls: BTreeMap<Verb, u64>,
     bytes_read: u64,
     script: BTreeMap<Verb, VecDeque<Fault>>,
+    denied: Vec<Verb>,
     rates: FaultRates,
     random: u64,
     /// The retries that callers can take; `None`: those of the inner store.
@@ -109,6 +110,11 @@ impl<S: ObjectStore> FaultStore<S> {
     /// Adds faults for the next calls of an operation, one per call.
     pub fn script(&self, verb: Verb, faults: impl IntoIterator<Item = Fault>) {
         self.state().script.entry(verb).or_default().extend(faults);
+    }
+
+    /// Fails all calls of these operations with `Denied`. Replaces the previous list.
+    pub fn deny(&self, verbs: &[Verb]) {
+        self.state().denied = verbs.to_vec();
     }
 
     /// Limits the retries that callers can [take](ObjectStore::take_retry) from now on.
@@ -149,6 +155,9 @@ impl<S: ObjectStore> FaultStore<S> {
     ) -> Result<T, ObjectStoreError> {
         let Fault { delay, delay_after, failure } = self.state().next(verb);
         wait(delay).await;
+        if self.state().denied.contains(&verb) {
+            return Err(ObjectStoreError::denied(verb, key, injected()));
+        }
         match failure {
             None => {
                 let result = work.await;
@@ -280,6 +289,10 @@ impl<S: ObjectStore> ObjectStore for FaultStore<S> {
 
     fn take_hedges(&self) -> HedgeCounts {
         self.inner.take_hedges()
+    }
+
+    fn take_throttled(&self) -> u64 {
+        self.inner.take_throttled()
     }
 
     fn take_retry(&self) -> bool {

@@ -48,6 +48,8 @@ kinds! {
     OldFrontend = "old_frontend",
     Fenced = "fenced",
     Clock = "clock",
+    ObjectStore = "object_store",
+    SlowStore = "slow_store",
     Audit = "audit",
     Flush = "flush",
     Merge = "merge",
@@ -260,11 +262,26 @@ pub struct ReportClockOffset {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockOffsetReported {}
 
+/// Tells the leader that a frontend has trouble with the object store, which counts for
+/// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY). Nodes up to version 0.6 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportStoreTrouble {
+    pub frontend: String,
+    /// False if the store still works, but many requests are slow, throttled or fail.
+    pub is_outage: bool,
+    pub cause: String,
+}
+
+/// The reply to [`ReportStoreTrouble`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreTroubleReported {}
+
 calls! {
     made by Frontends:
     ListConcerns => ConcernList;
     ReportAuditDelay => AuditDelayReported;
     ReportClockOffset => ClockOffsetReported;
+    ReportStoreTrouble => StoreTroubleReported;
 }
 
 calls! {

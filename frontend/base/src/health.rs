@@ -18,6 +18,7 @@
 //! Design: `docs/dev/design/withdrawal.md`.
 
 mod observed_store;
+mod recent_requests;
 
 use carnax_core::problem::Problem;
 use tokio::sync::watch;
@@ -95,7 +96,7 @@ impl Status {
         self.nodes.as_ref().filter(|outage| outage.is_silent).map(|outage| &outage.problem)
     }
 
-    /// The object store does not answer, or is the wrong one.
+    /// The object store does not answer, refuses reads or writes, or is the wrong one.
     pub fn store_lost(&self) -> Option<&Problem> {
         self.wrong_bucket.as_ref().or(self.store.as_ref())
     }
@@ -120,7 +121,7 @@ impl Status {
         self.nodes_lost().filter(|_| self.others_work)
     }
 
-    /// Withdrawn because the object store does not answer.
+    /// Withdrawn because the object store does not answer, or refuses reads or writes.
     pub(crate) fn cut_off_from_store(&self) -> Option<&Problem> {
         self.store.as_ref().filter(|_| self.others_work)
     }

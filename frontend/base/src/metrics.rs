@@ -94,7 +94,7 @@ carnax_platform::metrics! {
     pub struct HealthMetrics {
         /// 1 while this frontend reaches no metadata leader
         leader_unreachable: IntGauge("carnax_frontend_metadata_leader_unreachable");
-        /// 1 while the object store does not answer this frontend
+        /// 1 while the object store does not answer this frontend, or denies its uploads or reads
         store_unreachable: IntGauge("carnax_frontend_object_store_unreachable");
     }
 

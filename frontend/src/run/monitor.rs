@@ -16,7 +16,7 @@ use carnax_frontend_base::metadata_client::is_node_error;
 use carnax_frontend_services::Services;
 use carnax_platform::log_repeated;
 use carnax_platform::rpc::CallError;
-use carnax_rpc::concern::{ClockOffset, ReportClockOffset};
+use carnax_rpc::concern::{ClockOffset, ReportClockOffset, ReportStoreTrouble};
 use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend};
 use futures::StreamExt;
 use tokio::time::{sleep, timeout};
@@ -38,7 +38,13 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        tokio::join!(self.watch_nodes(), self.watch_store(), self.watch_bucket(), self.watch_relay());
+        tokio::join!(
+            self.watch_nodes(),
+            self.watch_store(),
+            self.report_store(),
+            self.watch_bucket(),
+            self.watch_relay()
+        );
     }
 
     async fn watch_relay(&self) {
@@ -62,8 +68,8 @@ impl Monitor {
 
     async fn watch_store(&self) {
         loop {
-            let outage = self.store.check_when_suspect().await.err().map(|reason| {
-                outage(ErrorCode::ObjectStoreUnavailable, &format!("object store unreachable: {reason}"))
+            let outage = self.store.check_when_suspect(&*self.services.entropy).await.err().map(|reason| {
+                outage(ErrorCode::ObjectStoreUnavailable, &format!("object store unusable: {reason}"))
             });
             self.services.metrics.health.store_unreachable.set(outage.is_some().into());
             let before = self.services.health.update(|status| status.store.clone_from(&outage));
@@ -71,6 +77,32 @@ impl Monitor {
                 (None, Some(problem)) => tracing::warn!(reason = problem.detail, "lost the object store"),
                 (Some(_), None) => tracing::info!("reached the object store again"),
                 _ => {}
+            }
+        }
+    }
+
+    /// Tells the leader of trouble with the store while it lasts, so that the status of every frontend shows it.
+    async fn report_store(&self) {
+        let Services { client, health, .. } = &*self.services;
+        let mut had_warning = false;
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            let outage = health.get(Status::store_lost).map(|problem| problem.detail);
+            let is_outage = outage.is_some();
+            let warning = self.store.warning().filter(|_| !is_outage);
+            match &warning {
+                Some(reason) if !had_warning => tracing::warn!(reason, "object store slow or unreliable"),
+                None if had_warning && !is_outage => {
+                    tracing::info!("object store no longer slow or unreliable")
+                }
+                _ => {}
+            }
+            had_warning = warning.is_some();
+
+            if let Some(cause) = outage.or(warning) {
+                let report = ReportStoreTrouble { frontend: self.name(), is_outage, cause };
+                // The next report repeats a lost call.
+                let _ = timeout(REPORT_INTERVAL, client.idempotent_command(report)).await;
             }
         }
     }
@@ -136,18 +168,20 @@ impl Monitor {
 
     /// Tells the leader if the wall clock differs from the `time` in its reply. The next report repeats a lost call.
     async fn check_clock(&self, sent: Timestamp, time: Timestamp) {
-        let Services { accept, client, clock, settings, .. } = &*self.services;
+        let Services { accept, client, clock, .. } = &*self.services;
         accept.context.log_clock.catch_up(time, &**clock);
         if let Some(offset) = ClockOffset::between(sent..=clock.wall(), time..=time) {
             log_repeated!(warn, ahead_ms = offset.ahead_ms, "clock differs from the time of the cluster");
-            // Many frontends listen on the same wildcard address.
-            let name = &accept.context.name;
-            let advertised = settings.kafka.kafka_advertise.as_ref();
-            let frontend =
-                advertised.map_or_else(|| name.clone(), |broker| format!("{name} (broker {broker})"));
-            let report = ReportClockOffset { frontend, offset };
+            let report = ReportClockOffset { frontend: self.name(), offset };
             let _ = timeout(REPORT_INTERVAL, client.idempotent_command(report)).await;
         }
+    }
+
+    /// The name of this frontend in concerns. Many frontends listen on the same wildcard address.
+    fn name(&self) -> String {
+        let name = &self.services.accept.context.name;
+        let advertised = self.services.settings.kafka.kafka_advertise.as_ref();
+        advertised.map_or_else(|| name.clone(), |broker| format!("{name} (broker {broker})"))
     }
 
     fn set_fenced(&self, refusal: Option<&Problem>) {

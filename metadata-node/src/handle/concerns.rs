@@ -9,7 +9,7 @@ use carnax_metadata_state::answer::{self, Pending, Work};
 use carnax_metadata_state::restore::copy::heartbeat_period;
 use carnax_rpc::concern::{
     AuditDelayReported, ClockOffsetReported, Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns,
-    NodeHealth, ReportAuditDelay, ReportClockOffset,
+    NodeHealth, ReportAuditDelay, ReportClockOffset, ReportStoreTrouble, StoreTroubleReported,
 };
 use carnax_rpc::standby::StandbyReport;
 
@@ -56,8 +56,17 @@ impl Handle {
         report: ReportClockOffset,
     ) -> Result<ClockOffsetReported, Problem> {
         self.counted(self.live_term())?;
-        self.findings().frontend_clocks.note(&report, self.stamper().own_clocks().monotonic);
+        self.findings().of_frontends.note_clock(&report, self.stamper().own_clocks().monotonic);
         Ok(ClockOffsetReported {})
+    }
+
+    pub(crate) async fn report_store_trouble(
+        &self,
+        report: ReportStoreTrouble,
+    ) -> Result<StoreTroubleReported, Problem> {
+        self.counted(self.live_term())?;
+        self.findings().of_frontends.note_store(&report, self.stamper().own_clocks().monotonic);
+        Ok(StoreTroubleReported {})
     }
 
     /// The concerns of the cluster, while this node leads. Those about overdue work and followers are from the last check.
@@ -83,6 +92,7 @@ impl Handle {
             concerns.push(Concern::new(Kind::Fenced, problem.to_owned(), remedy));
         }
         concerns.extend(self.clock_concerns());
+        concerns.extend(self.findings().of_frontends.concerns(self.stamper().own_clocks().monotonic));
         let standby = self.standby_report();
         concerns
             .extend(standby.and_then(|report| of_standby(&report, self.log_time(), self.overdue_after())));
@@ -96,7 +106,6 @@ impl Handle {
         let (pause, now) = (DeletionPause::of(&self.raft().state().state), self.log_time());
         let mut concerns = Vec::from_iter(pause.describe(now).filter(|_| pause.is_suspect(now)));
         concerns.extend(self.stamper().with(|clock, _| clock.ahead()).and_then(of_log_time));
-        concerns.extend(self.findings().frontend_clocks.concerns(self.stamper().own_clocks().monotonic));
         concerns
     }
 

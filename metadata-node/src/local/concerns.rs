@@ -9,6 +9,7 @@
 //! Design: `docs/dev/design/concerns.md`.
 
 mod clocks;
+mod frontends;
 mod links;
 #[cfg(test)]
 mod tests;
@@ -29,7 +30,8 @@ use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
 use carnax_rpc::standby::{STANDBY_REPORT, StandbyReport};
 use carnax_rpc::{ClusterStatus, NodeStatus};
 
-pub(crate) use self::clocks::{FrontendClocks, of_clock, of_log_time};
+pub(crate) use self::clocks::{of_clock, of_log_time};
+pub(crate) use self::frontends::FrontendConcerns;
 pub(crate) use self::links::Links;
 pub(crate) use self::watch::Watch;
 pub(crate) use self::wording::overdue;
@@ -46,7 +48,7 @@ pub(crate) struct Findings {
     pub(crate) failing_wakeups: Vec<(TopicId, WakeupName)>,
     /// The last report of a follower that this leader has read.
     pub(crate) standby: Option<StandbyReport>,
-    pub(crate) frontend_clocks: FrontendClocks,
+    pub(crate) of_frontends: FrontendConcerns,
     /// By frontend: when it has last reported, and since when its records wait.
     audit_delays: BTreeMap<String, (Timestamp, Timestamp)>,
 }

@@ -73,6 +73,14 @@ impl Admin {
         self.send(&ApiRequest::new(Method::GET, "/v1/cluster?checksums=true"), true).await?.json()
     }
 
+    /// Lets a frontend read one object from its object store. Frontends up to version 0.6 succeed without a read.
+    ///
+    /// # Errors
+    /// `object_store_unavailable` with the answer of the store; any other [`RequestError`].
+    pub async fn probe_object_store(&self) -> Result<(), RequestError> {
+        self.send(&ApiRequest::new(Method::GET, "/v1/cluster?probe_object_store=true"), true).await.map(drop)
+    }
+
     /// Adds a metadata node that runs with an empty disk. `address` is the `host:port` of its RPC service. With
     /// `promote`, the node becomes a voter when it is up to date.
     ///

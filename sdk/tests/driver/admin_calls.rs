@@ -161,6 +161,7 @@ pub(crate) fn of_the_cluster<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call
         "Admin.compare_states" => admin.compare_states().await,
         "Admin.maintenance" => admin.maintenance().await,
         "Admin.metrics" => admin.metrics().await,
+        "Admin.probe_object_store" => admin.probe_object_store().await,
         "Admin.ready" => admin.ready().await,
         "Admin.usage" => admin.usage(UsageMonth::This).await,
         "Admin.settings" => admin.settings().await,

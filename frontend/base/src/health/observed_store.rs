@@ -1,83 +1,173 @@
-//! An object store that notices when it may be unreachable, without requests of its own while all is well.
+//! An object store that notices when it may be unusable, without requests of its own while all is well.
+//!
+//! A store can answer one kind of request and refuse another. So a failed read or upload is cleared only by a read or an upload.
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_core::object_key;
+use carnax_core::cluster_document;
+use carnax_core::id::SegmentId;
+use carnax_core::object_key::{INCARNATION, SegmentKey};
 use carnax_core::offset::ByteRange;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
     DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, ObjectStoreError, Payload,
     StoreFuture, Verb, Version,
 };
+use carnax_platform::entropy::Entropy;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::recent_requests::{RecentRequests, SLOW};
 use super::{Health, Status};
 
-/// A request that takes longer makes the store suspect.
-const SLOW: Duration = Duration::from_secs(2);
 /// Delay before each probe. Meanwhile, another request usually shows that the store works.
 const PROBE_DELAY: Duration = Duration::from_secs(1);
-/// A suspect store is unreachable if it answers no request and no probe in this time.
+/// A store is unusable if neither requests nor probes clear its suspicion in this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+const PROBE_CONTENT: &[u8] = b"probe";
 
 /// Observes the requests to a store. They fail at once while the frontend is withdrawn because of it.
 #[derive(Debug)]
 pub struct ObservedStore {
     inner: Arc<dyn ObjectStore>,
     health: Health,
-    /// Whether a request has failed or was slow since the last answer.
-    is_suspect: watch::Sender<bool>,
+    suspicion: watch::Sender<Suspicion>,
+    recent: RecentRequests,
+}
+
+/// What the store has to show again. Receivers are notified only when the first doubt begins and when the last one ends.
+#[derive(Debug, Clone, Default)]
+struct Suspicion {
+    /// A request has failed or was slow since the last answer.
+    answers: bool,
+    /// A GET has failed since the last one that succeeded.
+    reads: bool,
+    /// The key and the time of an upload that has failed since the last one that succeeded.
+    uploads: Option<(SegmentKey, Instant)>,
+    last_error: Option<ObjectStoreError>,
+}
+
+impl Suspicion {
+    fn exists(&self) -> bool {
+        self.answers || self.reads || self.uploads.is_some()
+    }
+
+    /// Without an `error`, the request has succeeded.
+    fn note(&mut self, verb: Verb, key: &str, error: Option<&ObjectStoreError>) {
+        self.answers = error.is_some_and(is_outage);
+        if self.answers {
+            self.last_error = error.cloned();
+        } else if error.is_some() {
+            // A missing key or a failed condition needs no access to the key of an encrypted bucket.
+            return;
+        }
+
+        match verb {
+            Verb::Get => self.reads = self.answers,
+            Verb::PutIfAbsent if self.answers || self.uploads.is_some() => {
+                // The files of tables can have a policy of their own.
+                if let Ok(key) = key.parse() {
+                    self.uploads = self.answers.then(|| (key, Instant::now()));
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 impl ObservedStore {
     pub fn new(inner: Arc<dyn ObjectStore>, health: Health) -> Self {
-        Self { inner, health, is_suspect: watch::Sender::new(false) }
+        Self { inner, health, suspicion: watch::Sender::default(), recent: RecentRequests::default() }
     }
 
-    /// Waits until the store is suspect, then for an answer to a request or a probe.
+    /// Waits until the store is suspect, then until requests or probes have cleared the suspicion.
     ///
     /// # Errors
-    /// There was no answer in time. The store remains suspect.
-    pub async fn check_when_suspect(&self) -> Result<(), String> {
-        let mut is_suspect = self.is_suspect.subscribe();
+    /// They have not in time. The store remains suspect.
+    pub async fn check_when_suspect(&self, entropy: &dyn Entropy) -> Result<(), String> {
+        let mut suspicion = self.suspicion.subscribe();
         // The channel never closes, because `self` holds the sender.
-        let _ = is_suspect.wait_for(|is_suspect| *is_suspect).await.map(drop);
-        let mut reason = format!("no response within {ANSWER_TIMEOUT:?}");
-        let answered = async {
+        let _ = suspicion.wait_for(Suspicion::exists).await.map(drop);
+
+        let cleared = async {
             tokio::select! {
                 biased;
-                _ = is_suspect.changed() => {}
-                () = self.probe(&mut reason) => {}
+                _ = suspicion.changed() => {}
+                () = self.probe(entropy) => {}
             }
         };
-        let result = timeout(ANSWER_TIMEOUT, answered).await;
-        result.map_err(|_| reason)
+        if timeout(ANSWER_TIMEOUT, cleared).await.is_ok() {
+            return Ok(());
+        }
+
+        // The failures of an outage should not cause a warning after its end.
+        self.recent.clear();
+        let last_error = self.suspicion.borrow().last_error.as_ref().map(ToString::to_string);
+        Err(last_error.unwrap_or_else(|| format!("no response within {ANSWER_TIMEOUT:?}")))
     }
 
-    /// Sends probes until one is answered.
-    async fn probe(&self, last_error: &mut String) {
+    /// Describes the recent requests, if many were slow, were throttled or have failed.
+    pub fn warning(&self) -> Option<String> {
+        self.recent.warning()
+    }
+
+    /// Sends probes until it is dropped.
+    async fn probe(&self, entropy: &dyn Entropy) {
         loop {
             sleep(PROBE_DELAY).await;
-            match self.inner.head(object_key::INCARNATION).await {
-                Err(error) if is_outage(&error) => *last_error = error.to_string(),
-                _ => return self.set_suspect(false),
-            }
+            let Suspicion { reads, uploads, .. } = *self.suspicion.borrow();
+
+            let upload = async {
+                let Some((failed, at)) = uploads else { return };
+                // The object is an orphan, like the upload of a frontend that crashes before its segment commit.
+                let time = failed.segment.time().saturating_add(at.elapsed());
+                let segment = SegmentId::from_parts(time, entropy.next_u128());
+                let key = SegmentKey::appended(failed.incarnation, segment).to_string();
+                let result = self.inner.put_if_absent(&key, Bytes::from_static(PROBE_CONTENT).into()).await;
+                self.note_probe(Verb::PutIfAbsent, &key, result.err());
+            };
+            let read = async {
+                // This object exists. Without the permission to list, a store also denies the read of a missing one.
+                if reads {
+                    let whole = GetRange::WholeUpTo(cluster_document::BYTES_MAX);
+                    self.note_probe(Verb::Get, INCARNATION, self.inner.get(INCARNATION, whole).await.err());
+                } else if uploads.is_none() {
+                    self.note_probe(Verb::Head, INCARNATION, self.inner.head(INCARNATION).await.err());
+                }
+            };
+            tokio::join!(upload, read);
         }
     }
 
-    fn set_suspect(&self, is_suspect: bool) {
-        self.is_suspect.send_if_modified(|known| std::mem::replace(known, is_suspect) != is_suspect);
+    /// A probe counts as a success unless it shows an outage.
+    fn note_probe(&self, verb: Verb, key: &str, error: Option<ObjectStoreError>) {
+        self.suspect(|suspicion| suspicion.note(verb, key, error.filter(is_outage).as_ref()));
     }
 
+    fn suspect(&self, change: impl FnOnce(&mut Suspicion)) {
+        self.suspicion.send_if_modified(|suspicion| {
+            let existed = suspicion.exists();
+            change(suspicion);
+            if !suspicion.exists() {
+                suspicion.last_error = None;
+            }
+            suspicion.exists() != existed
+        });
+    }
+
+    /// `length` is that of the transfer, if it is known. Only then is a denial unexpected: other requests ask for optional objects.
     fn observe<'a, T: Send + 'a>(
         &'a self,
         verb: Verb,
         key: &'a str,
+        length: Option<u64>,
         request: StoreFuture<'a, T>,
     ) -> StoreFuture<'a, T> {
         let observed = async move {
@@ -85,19 +175,27 @@ impl ObservedStore {
                 let (key, source) = (key.to_owned(), Arc::new(problem));
                 return Err(ObjectStoreError::Unavailable { verb, key, source });
             }
+
+            let mut transfer = length.map(|length| self.recent.begin(verb, length));
             let withdrawn = async {
                 sleep(SLOW).await;
-                self.set_suspect(true);
+                self.suspect(|suspicion| suspicion.answers = true);
                 self.health.when(Status::cut_off_from_store).await
             };
             let problem = tokio::select! {
                 biased;
                 result = request => {
-                    self.set_suspect(result.as_ref().is_err_and(is_outage));
+                    let error = result.as_ref().err();
+                    self.suspect(|suspicion| suspicion.note(verb, key, error));
+                    self.recent.count_throttled(self.inner.take_throttled());
+                    if let Some((transfer, error)) = transfer.as_mut().zip(error.filter(|error| is_outage(error))) {
+                        transfer.fail(error);
+                    }
                     return result;
                 }
                 problem = withdrawn => problem,
             };
+
             let (key, source) = (key.to_owned(), Arc::new(problem));
             Err(match verb {
                 Verb::PutIfAbsent | Verb::CompareAndSwap => {
@@ -123,7 +221,7 @@ fn is_outage(error: &ObjectStoreError) -> bool {
 
 impl ObjectStore for ObservedStore {
     fn put_if_absent<'a>(&'a self, key: &'a str, payload: Payload) -> StoreFuture<'a, ()> {
-        self.observe(Verb::PutIfAbsent, key, self.inner.put_if_absent(key, payload))
+        self.observe(Verb::PutIfAbsent, key, Some(payload.length()), self.inner.put_if_absent(key, payload))
     }
 
     fn compare_and_swap<'a>(
@@ -132,11 +230,15 @@ impl ObjectStore for ObservedStore {
         expected: Option<Version>,
         bytes: Bytes,
     ) -> StoreFuture<'a, Version> {
-        self.observe(Verb::CompareAndSwap, key, self.inner.compare_and_swap(key, expected, bytes))
+        self.observe(Verb::CompareAndSwap, key, None, self.inner.compare_and_swap(key, expected, bytes))
     }
 
     fn get<'a>(&'a self, key: &'a str, range: GetRange) -> StoreFuture<'a, (Bytes, Version)> {
-        self.observe(Verb::Get, key, self.inner.get(key, range))
+        let length = match range {
+            GetRange::Bytes(range) => Some(range.length),
+            GetRange::WholeUpTo(_) => None,
+        };
+        self.observe(Verb::Get, key, length, self.inner.get(key, range))
     }
 
     fn get_buffers<'a>(
@@ -145,15 +247,15 @@ impl ObjectStore for ObservedStore {
         range: ByteRange,
         buffer_bytes: usize,
     ) -> StoreFuture<'a, Vec<Bytes>> {
-        self.observe(Verb::Get, key, self.inner.get_buffers(key, range, buffer_bytes))
+        self.observe(Verb::Get, key, Some(range.length), self.inner.get_buffers(key, range, buffer_bytes))
     }
 
     fn head<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ObjectHead> {
-        self.observe(Verb::Head, key, self.inner.head(key))
+        self.observe(Verb::Head, key, None, self.inner.head(key))
     }
 
     fn list<'a>(&'a self, prefix: &'a str, start_after: &'a str, limit: usize) -> StoreFuture<'a, ListPage> {
-        self.observe(Verb::List, prefix, self.inner.list(prefix, start_after, limit))
+        self.observe(Verb::List, prefix, None, self.inner.list(prefix, start_after, limit))
     }
 
     /// Not observed: no client waits for deletions, and a frontend may lack the permission for them.

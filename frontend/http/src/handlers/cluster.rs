@@ -54,12 +54,16 @@ const MISSING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 #[serde(default)]
 struct ClusterQuery {
     checksums: bool,
+    probe_object_store: bool,
 }
 
 /// Describes the metadata cluster and this frontend.
 #[utoipa::path(
     get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "cluster",
-    params(("checksums" = Option<bool>, Query, description = "Compare the states of all metadata nodes at one log entry")),
+    params(
+        ("checksums" = Option<bool>, Query, description = "Compare the states of all metadata nodes at one log entry"),
+        ("probe_object_store" = Option<bool>, Query, description = "Fail unless this frontend can read an object from the object store")
+    ),
     responses((status = 200, description = "The state of the cluster", body = ClusterResponse))
 )]
 pub(crate) async fn describe(
@@ -68,9 +72,12 @@ pub(crate) async fn describe(
     uri: Uri,
 ) -> Result<Json<ClusterResponse>, Failure> {
     let services = &api.services;
-    let ClusterQuery { checksums } = parameters::query(&uri)?;
+    let ClusterQuery { checksums, probe_object_store } = parameters::query(&uri)?;
     if let Some(problem) = services.health.get(Status::nodes_lost) {
         return Err(Failure(problem));
+    }
+    if probe_object_store {
+        Box::pin(health::probe_store(&*services.accept.context.object_store)).await?;
     }
     let ClusterView { metadata, findings } = view(&services.client).await?;
     let mut notices = metadata.notices();
@@ -98,7 +105,7 @@ pub(crate) async fn describe(
     concerns.extend(findings.into_iter().map(|detail| ClusterConcern::own(Kind::NoLeader.as_str(), detail)));
     concerns.extend(unreached);
     let store_lost = store_lost.map(|problem| format!("from this frontend, {}", problem.detail));
-    concerns.extend(store_lost.map(|detail| ClusterConcern::own("object_store", detail)));
+    concerns.extend(store_lost.map(|detail| ClusterConcern::own(Kind::ObjectStore.as_str(), detail)));
     let states = if checksums { Some(states::compare(&services.client, &metadata).await?) } else { None };
     let difference = states.as_ref().and_then(StateComparison::concern);
     concerns.extend(difference.map(|detail| ClusterConcern::own("states_differ", detail)));

@@ -18,6 +18,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::health::Status;
 use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use carnax_frontend_log::fetch::FetchRequest;
 use carnax_frontend_log::fetch::respond::{JsonSpace, Written};
@@ -124,16 +125,22 @@ impl Download {
                 return Err(Problem::new(ErrorCode::Unavailable, "frontend is shutting down"));
             }
             match self.read(partition, range).await {
-                Err(problem)
-                    if problem.code.retryable()
-                        && problem.code != ErrorCode::TopicRecreated
-                        && Instant::now() < give_up =>
-                {
+                Err(problem) if self.may_pass(&problem) && Instant::now() < give_up => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 result => return result,
             }
         }
+    }
+
+    /// Whether a wait can help. A store that refuses reads needs an operator, and the client of a withdrawn frontend another one.
+    fn may_pass(&self, problem: &Problem) -> bool {
+        let is_refused =
+            problem.code == ErrorCode::ObjectStoreUnavailable && problem.facts.retry_after_seconds.is_none();
+        problem.code.retryable()
+            && problem.code != ErrorCode::TopicRecreated
+            && !is_refused
+            && self.services.health.get(Status::cut_off).is_none()
     }
 
     async fn read(&self, partition: PartitionIndex, range: &Range<Offset>) -> Result<Written, Problem> {

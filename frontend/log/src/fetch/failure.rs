@@ -6,6 +6,7 @@ use carnax_core::object_key::PageKey;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_object_store::ObjectStoreError;
+use carnax_platform::log_repeated;
 
 use crate::read_cache::ReadError;
 
@@ -28,8 +29,12 @@ impl ReadFailure {
                 Problem::new(ErrorCode::DamagedBatch, format!("object with these records missing: {error}"))
             }
             Self::Store(error) => {
+                let is_refused = matches!(&error, ReadError::Store(error) if !error.is_transient());
+                if is_refused {
+                    log_repeated!(warn, %error, "object store refused a read");
+                }
                 Problem::new(ErrorCode::ObjectStoreUnavailable, format!("failed to read records: {error}"))
-                    .with(|facts| facts.retry_after_seconds = Some(1))
+                    .with(|facts| facts.retry_after_seconds = (!is_refused).then_some(1))
             }
             Self::DamagedPage { page, reason } => damaged_page(&page, &reason),
             Self::Damaged { on, from, to, reason } => {

@@ -1,33 +1,9 @@
 //! The concerns about wrong clocks.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use carnax_core::limits;
 use carnax_platform::quantity::describe_duration;
-use carnax_rpc::concern::{ClockOffset, Concern, Kind, ReportClockOffset};
-
-use super::watch::LISTED_MAX;
-
-/// The frontends whose clocks are off, by name, with the monotonic time of their last report.
-#[derive(Debug, Default)]
-pub(crate) struct FrontendClocks(BTreeMap<String, (Duration, ClockOffset)>);
-
-impl FrontendClocks {
-    /// Beyond the limit of frontends, further ones are ignored.
-    pub(crate) fn note(&mut self, report: &ReportClockOffset, now: Duration) {
-        let frontend: String = report.frontend.chars().take(limits::ADDRESS_BYTES_MAX).collect();
-        self.0.retain(|name, (at, _)| *name != frontend && now < *at + limits::ANNOUNCE_EXPIRY);
-        if self.0.len() < limits::FRONTENDS_MAX {
-            self.0.insert(frontend, (now, report.offset));
-        }
-    }
-
-    pub(crate) fn concerns(&self, now: Duration) -> impl Iterator<Item = Concern> {
-        let recent = self.0.iter().filter(move |(_, (at, _))| now < *at + limits::ANNOUNCE_EXPIRY);
-        recent.take(LISTED_MAX).map(|(name, (_, offset))| of_clock(&format!("frontend {name}"), *offset))
-    }
-}
+use carnax_rpc::concern::{ClockOffset, Concern, Kind};
 
 pub(crate) fn of_clock(server: &str, ClockOffset { ahead_ms }: ClockOffset) -> Concern {
     let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };

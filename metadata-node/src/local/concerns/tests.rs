@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use carnax_rpc::concern::{ClockOffset, ReportClockOffset};
+use carnax_rpc::concern::{ClockOffset, ReportClockOffset, ReportStoreTrouble};
 use serde_json::json;
 
 use super::watch::LISTED_MAX;
@@ -97,7 +97,9 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
             &Kind::Standby,
             &Kind::OldFrontend,
             &Kind::Fenced,
-            &Kind::Clock
+            &Kind::Clock,
+            &Kind::ObjectStore,
+            &Kind::SlowStore
         ]
     );
 }
@@ -108,14 +110,33 @@ fn a_wrong_clock_is_named_and_a_slow_call_is_not() {
         assert_eq!(ClockOffset::between(at(0)..=at(600), at(answered)..=at(answered)), None);
         assert_eq!(ClockOffset::between(at(answered)..=at(answered), at(0)..=at(600)), None);
     }
-    let mut clocks = FrontendClocks::default();
+    let mut clocks = FrontendConcerns::default();
     for (seconds, expected) in [(50, "50 s ahead of"), (-30 * 86_400, "30 days behind")] {
         let offset = ClockOffset::between(at(seconds)..=at(seconds + 1), at(0)..=at(0)).unwrap();
-        clocks.note(&ReportClockOffset { frontend: "a:1".to_owned(), offset }, Duration::ZERO);
+        clocks.note_clock(&ReportClockOffset { frontend: "a:1".to_owned(), offset }, Duration::ZERO);
         let problems: Vec<_> = clocks.concerns(Duration::ZERO).map(|concern| concern.problem).collect();
         assert_eq!(problems, [format!("the clock of frontend a:1 is {expected} the time of the cluster")]);
     }
     assert_eq!(clocks.concerns(limits::ANNOUNCE_EXPIRY).count(), 0);
+}
+
+#[test]
+fn trouble_with_the_store_is_a_concern_while_a_frontend_reports_it() {
+    let mut reported = FrontendConcerns::default();
+    for (frontend, is_outage) in [("a:1", true), ("a:1", true), ("b:1", false)] {
+        let report =
+            ReportStoreTrouble { frontend: frontend.to_owned(), is_outage, cause: "secret".to_owned() };
+        reported.note_store(&report, Duration::ZERO);
+    }
+
+    let concerns: Vec<_> = reported.concerns(Duration::ZERO).collect();
+    let kinds: Vec<_> = concerns.iter().map(|concern| concern.kind.as_str()).collect();
+    assert_eq!(kinds, ["object_store", "slow_store"]);
+    assert!(
+        concerns[0].sentence(true, true).starts_with("frontend a:1 cannot use the object store (secret)")
+    );
+    assert!(!concerns[0].sentence(false, false).contains("secret"));
+    assert_eq!(reported.concerns(limits::ANNOUNCE_EXPIRY).count(), 0);
 }
 
 #[test]

@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use carnax_core::cluster_document;
 use carnax_core::error_code::ErrorCode;
+use carnax_core::object_key::INCARNATION;
+use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_platform::rpc::CallError;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::concern::{Concern, ConcernList, Kind, ListConcerns, Subject};
@@ -16,6 +20,8 @@ use serde::Serialize;
 
 /// The leader answers from memory.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shorter than the time for which `carnax doctor` waits.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// A follower that the leader has heard within this time is running.
 const HEARD_MILLIS_MAX: u64 = 1_000;
 
@@ -149,6 +155,20 @@ pub(super) async fn unreached_nodes(client: &MetadataClient, status: &ClusterSta
         });
     }
     join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// Reads an object that every cluster has. A record that was just appended would come from the cache.
+pub(super) async fn probe_store(store: &dyn ObjectStore) -> Result<(), Problem> {
+    let read = store.get(INCARNATION, GetRange::WholeUpTo(cluster_document::BYTES_MAX));
+    let cause = match tokio::time::timeout(PROBE_TIMEOUT, read).await {
+        Ok(Ok(_) | Err(ObjectStoreError::NotFound { .. })) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("timeout after {PROBE_TIMEOUT:?}"),
+    };
+    Err(Problem::new(
+        ErrorCode::ObjectStoreUnavailable,
+        format!("failed to read from the object store: {cause}"),
+    ))
 }
 
 /// Whether the leader says that the cluster is fenced.

@@ -10,6 +10,7 @@ use carnax_frontend::Settings;
 use carnax_object_store::{Fault, FaultRates, FaultStore, MemoryStore, Verb};
 use http::StatusCode;
 use kafka_protocol::messages::FindCoordinatorRequest;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -116,13 +117,59 @@ async fn a_frontend_without_the_store_withdraws_until_a_probe_succeeds_and_the_l
     wait_for_readiness(&first, "degraded").await;
     wait_for_brokers(&second, 2).await;
     let reasons = second.get("/v1/cluster").await.ok()["reasons"].to_string();
-    assert!(reasons.contains("object store unreachable"), "{reasons}");
+    assert!(reasons.contains("object store unusable"), "{reasons}");
 
     for frontend in [&first, &second] {
         frontend.store.set_rates(FaultRates::default());
         wait_for_readiness(frontend, "ready").await;
     }
     assert_eq!(first.append("t", "c").await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn a_frontend_whose_uploads_are_denied_withdraws_and_returns_without_a_client() {
+    let node = FakeMetadata::start().await;
+    let (denied, other) = (start(&node, |_| ()).await, start(&node, |_| ()).await);
+    denied.create_topic("t", 1).await;
+    wait_for_brokers(&other, 2).await;
+    let mut connected = KafkaClient::connect(&denied).await;
+
+    denied.store.deny(&[Verb::PutIfAbsent]);
+    denied.append("t", "a").await.unwrap_err().problem("object_store_unavailable");
+    connected.assert_closed().await;
+    wait_for_brokers(&other, 1).await;
+    let detail = denied.get("/readyz").await.problem("object_store_unavailable")["detail"].to_string();
+    assert!(detail.contains("access denied"), "{detail}");
+    assert_eq!(denied.metric("object_store_unreachable").await, 1);
+
+    denied.store.deny(&[]);
+    wait_for_brokers(&other, 2).await;
+    assert_eq!(denied.append("t", "b").await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn denied_reads_fail_a_probe_and_a_download_and_show_in_the_status() {
+    let writer = start(&FakeMetadata::start().await, |_| ()).await;
+    writer.create_topic("t", 1).await;
+    writer.append("t", "a").await.unwrap();
+    let reader = writer.start_another().await;
+    reader.append("t", "b").await.unwrap();
+    let store = Arc::clone(&writer.store);
+    writer.stop().await;
+
+    store.deny(&[Verb::Get]);
+    reader.get("/v1/cluster?probe_object_store=true").await.problem("object_store_unavailable");
+    let mut download = TcpStream::connect(&reader.address).await.unwrap();
+    download.write_all(b"GET /v1/topics/t/records HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    tokio::time::timeout(DEADLINE, download.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.contains("download failed") && response.contains("access denied"), "{response}");
+    let reasons = async || reader.get("/v1/cluster").await.ok()["reasons"].to_string();
+    wait_until("the status has the cause", async || reasons().await.contains("access denied")).await;
+
+    store.deny(&[]);
+    wait_until("the status is clear", async || !reasons().await.contains("object store")).await;
+    assert_eq!(reader.values("t").await, ["a", "b"]);
 }
 
 #[tokio::test]

@@ -1,0 +1,118 @@
+//! Goal: a store that refuses one kind of request is an outage until it accepts that kind again, and a slow one is a warning.
+//! Method: a store in memory with faults, and a paused clock.
+
+use carnax_core::id::Incarnation;
+use carnax_core::time::Timestamp;
+use carnax_object_store::{Fault, FaultStore, MemoryStore};
+use carnax_platform::entropy::SystemEntropy;
+
+use super::*;
+
+const RANGE: GetRange = GetRange::Bytes(ByteRange { start: 0, length: 1 });
+const HOUR: Duration = Duration::from_secs(3_600);
+
+async fn start() -> (ObservedStore, Arc<FaultStore<MemoryStore>>) {
+    let faults = Arc::new(FaultStore::new(MemoryStore::new()));
+    faults.inner().put_if_absent(INCARNATION, content()).await.unwrap();
+    (ObservedStore::new(Arc::<FaultStore<MemoryStore>>::clone(&faults), Health::default()), faults)
+}
+
+fn content() -> Payload {
+    Bytes::from_static(b"content").into()
+}
+
+async fn upload(store: &ObservedStore) -> Result<(), ObjectStoreError> {
+    let segment = SegmentId::from_parts(Timestamp::from_millis(0), SystemEntropy.next_u128());
+    store.put_if_absent(&SegmentKey::appended(Incarnation(1), segment).to_string(), content()).await
+}
+
+/// `None` if the store is not suspect.
+async fn check(store: &ObservedStore) -> Option<Result<(), String>> {
+    timeout(2 * ANSWER_TIMEOUT, store.check_when_suspect(&SystemEntropy)).await.ok()
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_uploads_are_an_outage_until_a_probe_is_stored_as_a_recent_orphan() {
+    let (store, faults) = start().await;
+    faults.deny(&[Verb::PutIfAbsent]);
+    upload(&store).await.unwrap_err();
+    store.head(INCARNATION).await.unwrap();
+    store.get(INCARNATION, RANGE).await.unwrap();
+    assert!(check(&store).await.unwrap().unwrap_err().contains("access denied"));
+
+    sleep(HOUR).await;
+    faults.deny(&[]);
+    assert_eq!(check(&store).await, Some(Ok(())));
+    let orphans = faults.list("1/segments/", "", 10).await.unwrap().objects;
+    assert_eq!(orphans.len(), 1);
+    let key: SegmentKey = orphans[0].key.parse().unwrap();
+    assert!(key.segment.time().since(Timestamp::from_millis(0)) > HOUR, "the search has passed older ones");
+
+    let calls = faults.calls_total();
+    assert_eq!((check(&store).await, store.warning(), faults.calls_total()), (None, None, calls));
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_reads_are_an_outage_although_other_requests_are_answered() {
+    let (store, faults) = start().await;
+    faults.deny(&[Verb::Get]);
+    store.get(INCARNATION, RANGE).await.unwrap_err();
+    store.head(INCARNATION).await.unwrap();
+    upload(&store).await.unwrap();
+    assert!(check(&store).await.unwrap().unwrap_err().contains("access denied"));
+
+    faults.deny(&[]);
+    store.get("missing", RANGE).await.unwrap_err();
+    assert_eq!(check(&store).await, Some(Ok(())), "only the probe reads an object");
+    assert_eq!(check(&store).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn expected_answers_raise_nothing() {
+    let (store, faults) = start().await;
+    for _ in 0..5 {
+        store.get("missing", RANGE).await.unwrap_err();
+        store.put_if_absent(INCARNATION, content()).await.unwrap_err();
+        store.compare_and_swap(INCARNATION, None, Bytes::new()).await.unwrap_err();
+        assert_eq!((check(&store).await, store.warning()), (None, None));
+    }
+
+    // The answer for a missing object, without the permission to list.
+    for _ in 0..5 {
+        faults.deny(&[Verb::Get, Verb::Head]);
+        store.get("missing", GetRange::WholeUpTo(1)).await.unwrap_err();
+        store.head("missing").await.unwrap_err();
+        faults.deny(&[]);
+        assert_eq!((check(&store).await, store.warning()), (Some(Ok(())), None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_store_is_a_warning_that_ends_by_itself_but_one_stall_is_not() {
+    let (store, faults) = start().await;
+    faults.script(Verb::PutIfAbsent, [Fault::delay(Duration::from_secs(4)); 12]);
+    futures::future::try_join_all((0..10).map(|_| upload(&store))).await.unwrap();
+    assert_eq!(store.warning(), None);
+
+    for _ in 0..1_000 {
+        store.get(INCARNATION, RANGE).await.unwrap();
+    }
+    upload(&store).await.unwrap();
+    timeout(Duration::from_secs(3), upload(&store)).await.unwrap_err();
+    assert!(store.warning().unwrap().starts_with("12 of 12 uploads"), "{:?}", store.warning());
+
+    sleep(HOUR).await;
+    assert_eq!(store.warning(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn throttling_is_a_warning_unless_it_is_rare() {
+    for (requests, expected) in [(1, true), (100, false)] {
+        let recent = RecentRequests::default();
+        for _ in 0..5 {
+            (0..requests).for_each(|number| recent.count_throttled((number == 0).into()));
+            sleep(PROBE_DELAY).await;
+        }
+        assert_eq!(recent.warning().is_some_and(|warning| warning.contains("throttled")), expected);
+    }
+}
