@@ -18,6 +18,7 @@ import zipfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import botocore.session
 from moto.server import ThreadedMotoServer
@@ -28,6 +29,7 @@ from models import Json
 INFRA = Path(__file__).resolve().parent.parent
 NODE = 'module.metadata_cluster.aws_instance.node["{}"]'
 SCHEDULE = 'module.frontend_lambda.aws_cloudwatch_event_rule.schedule["maintenance"]'
+BUCKET = "module.storage.aws_s3_bucket.log"
 BUCKET_POLICY = "module.storage.aws_s3_bucket_policy.log[0]"
 DEADLINE_SECONDS = 1200
 
@@ -160,11 +162,18 @@ class Workspace:
                 file.with_name(f"{file.stem}_override.tf").write_text("".join(blocks))
         self.terraform("init", "-upgrade")
 
+    def client(self, service: str) -> Any:
+        session = botocore.session.Session()
+        return session.create_client(service, "us-east-1", endpoint_url=self.endpoint, aws_access_key_id="test", aws_secret_access_key="test")
+
+    def tag_bucket(self, plan: Json) -> None:
+        """moto drops the tags that the provider sends with a new bucket. Each later plan would update the bucket, and with it the policy."""
+        bucket = changes_of(plan)[BUCKET]["after"]
+        tags = [{"Key": key, "Value": value} for key, value in bucket["tags_all"].items()]
+        self.client("s3").put_bucket_tagging(Bucket=bucket["bucket"], Tagging={"TagSet": tags})
+
     def default_network(self) -> Json:
-        ec2 = botocore.session.Session().create_client(
-            "ec2", "us-east-1", endpoint_url=self.endpoint, aws_access_key_id="test", aws_secret_access_key="test"
-        )
-        subnets = ec2.describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])["Subnets"][:3]
+        subnets = self.client("ec2").describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])["Subnets"][:3]
         return {"vpc_id": subnets[0]["VpcId"], "subnet_ids": [subnet["SubnetId"] for subnet in subnets]}
 
     def plan(self, changed: dict[str, Json], *arguments: str) -> Json:
@@ -202,8 +211,9 @@ def unsafe_changes(plan: Json) -> list[str]:
 def check_release(workspace: Workspace) -> None:
     """Applies the last release, and upgrades it as the manual describes."""
     workspace.use_release()
-    workspace.plan({})
+    first = workspace.plan({})
     workspace.terraform("apply", "plan")
+    workspace.tag_bucket(first)
 
     workspace.use_current()
     upgrade = workspace.plan({"carnax_version": "0"})
@@ -287,7 +297,7 @@ def check_glue(workspace: Workspace) -> None:
     # Terraform deletes a resource before its dependencies, so the policy does not deny the removal of the tables' files.
     state = json.loads((workspace.root / "terraform.tfstate").read_text())
     [[policy]] = [resource["instances"] for resource in state["resources"] if resource["type"] == "aws_s3_bucket_policy"]
-    assert "ProtectTables" in policy["attributes"]["policy"] and "module.storage.aws_s3_bucket.log" in policy["dependencies"], policy
+    assert "ProtectTables" in policy["attributes"]["policy"] and BUCKET in policy["dependencies"], policy
     assert apply({}) == added
 
 
