@@ -163,6 +163,7 @@ pub(crate) fn of_the_cluster<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call
         "Admin.metrics" => admin.metrics().await,
         "Admin.probe_object_store" => admin.probe_object_store().await,
         "Admin.ready" => admin.ready().await,
+        "Admin.small_appends" => admin.small_appends(UsageMonth::This).await,
         "Admin.usage" => admin.usage(UsageMonth::This).await,
         "Admin.settings" => admin.settings().await,
         "Admin.alter_settings" => admin.alter_settings(&parsed(json!({ "settings": { "merge.slices": "32" } }))?).await,

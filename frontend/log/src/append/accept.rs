@@ -30,7 +30,9 @@ use carnax_core::topic::{SchemaValidation, TopicName};
 use carnax_frontend_base::access::memory::reserve;
 use carnax_frontend_base::cpu_bound::{run_blocking, with_bytes};
 use carnax_frontend_base::metadata_client::schemas::Schemas;
-use carnax_frontend_base::metadata_client::topics::{Topic, Topics, TopicsByName, resolved_topic};
+use carnax_frontend_base::metadata_client::topics::{
+    FoundTopic, Topic, Topics, TopicsByName, WantedTopic, resolved_topic,
+};
 use carnax_platform::requests::Cause;
 use carnax_rpc::OnceKey;
 use futures::future::BoxFuture;
@@ -152,11 +154,7 @@ impl Accept {
         fresh: bool,
     ) -> Result<TopicsByName, Problem> {
         let needs_encoding = request.needs_encoding();
-        let query = |name: TopicName| async move {
-            let found = match fresh {
-                true => self.topics.refresh(&name).await,
-                false => self.topics.get(&name).await,
-            };
+        let with_rules = |(name, found): (TopicName, FoundTopic)| async move {
             let topic = match found {
                 Err(problem)
                     if problem.code == ErrorCode::TopicNotFound && request.deduplication.is_some() =>
@@ -171,11 +169,17 @@ impl Accept {
             // An older schema may accept the same JSON, so no refusal would reveal that it is outdated.
             Ok((name, Box::pin(self.with_rules(&topic, fresh || needs_encoding)).await?))
         };
+
         // Most requests have one topic. Concurrent queries would cost them several allocations.
         if let (Some(name), 1) = (names.first(), names.len()) {
-            return Ok(TopicsByName::from([query(name.clone()).await?]));
+            let found = if fresh { self.topics.refresh(name).await } else { self.topics.get(name).await };
+            return Ok(TopicsByName::from([with_rules((name.clone(), found)).await?]));
         }
-        let queries = futures::stream::iter(names.iter().cloned().map(query));
+
+        let wanted = WantedTopic::by_names(names);
+        let found =
+            if fresh { self.topics.refresh_all(wanted).await } else { self.topics.get_all(wanted).await };
+        let queries = futures::stream::iter(names.iter().cloned().zip(found).map(with_rules));
         queries.buffered(TOPIC_QUERIES_MAX).try_collect().await
     }
 
