@@ -145,6 +145,15 @@ class Deploy(unittest.TestCase):
         self.assertEqual(declare("name = 'shop'"), set())
         self.assertLessEqual({"failed", "orders", "receipts", "refunds"}, {topic["name"] for topic in carnax.json("topic", "list")})
 
+    def test_the_durability_applies_to_new_topics(self) -> None:
+        carnax = self.start_server()
+        self.declare("name = 'shop'\ntopics.old = {}")
+        self.declare("name = 'shop'\ndurability = 'quorum'\ntopics.old = {}\ntopics.new = {}")
+        durabilities = {topic["name"]: topic["config"]["append.durability"] for topic in carnax.json("topic", "list")}
+        self.assertEqual(durabilities, {"old": "bucket", "new": "quorum"})
+        with self.assertRaisesRegex(Failure, "invalid durability 'disk': expected bucket or quorum"):
+            manifest.parse("durability = 'disk'")
+
     def test_a_setting_that_removes_records_needs_a_confirmation(self) -> None:
         carnax, file = self.start_server(), "name = 'shop'\ntopics.orders.config = {{ {} }}".format
         self.declare(file("retention.ms = -1"))
