@@ -82,6 +82,7 @@ impl InlineSegments {
 /// The time for which unused `inline.bytes.per.second` is saved. It covers the pause of a frontend after a refusal, so
 /// that a cluster under overload still uses its whole rate.
 const BURST_SECONDS: u64 = 4;
+const SEGMENT_BYTES_MAX: u64 = limits::INLINE_SEGMENT_BYTES_MAX as u64 + limits::INLINE_SEGMENT_OVERHEAD;
 
 /// Limits the rate of inline segments: their bytes enter a bucket, which drains at `inline.bytes.per.second`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +106,9 @@ impl InlineRate {
 
     fn bytes_at(&self, per_second: u64, now: Timestamp) -> u64 {
         let drained = now.since(self.time).as_millis().saturating_mul(per_second.into()) / 1_000;
-        self.bytes.saturating_sub(u64::try_from(drained).unwrap_or(u64::MAX))
+        // After the rate was lowered, the bytes that the former one has allowed would take too long to drain.
+        let capacity = per_second.saturating_mul(BURST_SECONDS).saturating_add(SEGMENT_BYTES_MAX);
+        self.bytes.min(capacity).saturating_sub(u64::try_from(drained).unwrap_or(u64::MAX))
     }
 }
 

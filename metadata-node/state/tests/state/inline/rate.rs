@@ -49,6 +49,15 @@ fn segments_beyond_the_rate_are_uploaded() {
 }
 
 #[test]
+fn a_lowered_rate_does_not_pay_for_earlier_segments() {
+    let mut fixture = with_rate("4000000");
+    assert!((0..100).all(|_| !fixture.must_upload(100_000, 1)));
+    fixture.cluster.apply(alter_settings(&[(RATE, Some("100000"))])).unwrap();
+    fixture.cluster.now += 2_000;
+    assert!(!fixture.must_upload(OBJECT_BYTES, 1));
+}
+
+#[test]
 fn level_15_neither_limits_nor_counts() {
     let mut fixture = Fixture::new();
     fixture.raise_level(FeatureLevel::V0_6);
