@@ -53,12 +53,17 @@ async fn small_appends_are_not_charged_for_the_uploads_of_other_topics() {
     for topic in ["bucket", "quorum"].repeat(5) {
         frontend.append(topic, "value").await.unwrap();
     }
+    // By its bytes, the quiet topic has no share of the uploads. It must not get those of the busy one either.
+    frontend.append("quorum", &"x".repeat(10_000)).await.unwrap();
+    frontend.call("PUT", "/v1/topics/quiet", &[], r#"{"config":{"append.durability":"quorum"}}"#).await;
+    frontend.append("quiet", "value").await.unwrap();
+
     let usage = frontend.get("/v1/usage").await.json();
     let puts = |name: &str| {
         let topic = usage["topics"].as_array().unwrap().iter().find(|topic| topic["topic"] == name).unwrap();
         topic["object_store_requests"]["put"].as_u64().unwrap()
     };
-    assert!(puts("quorum") == 0 && puts("bucket") >= 5, "{usage}");
+    assert!(puts("quorum") + puts("quiet") == 0 && puts("bucket") >= 5, "{usage}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

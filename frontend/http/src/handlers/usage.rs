@@ -57,12 +57,8 @@ pub(crate) async fn describe(
     // Sent as a command, because only the leader has the usage.
     let usage = services.client.idempotent_command(query).await?;
     let mut usage = UsageResponse::from(usage);
-    let ids: Vec<_> = usage
-        .topics
-        .iter()
-        .filter(|topic| topic.object_store_requests.put > 0)
-        .map(|topic| topic.topic_id)
-        .collect();
+    let ids: Vec<_> =
+        usage.topics.iter().filter(|topic| topic.traffic.bytes_in > 0).map(|topic| topic.topic_id).collect();
     if !ids.is_empty() {
         let listed = services
             .client
