@@ -40,11 +40,14 @@ impl RequestWindow {
             *exceeded_at = Some(now);
         }
 
-        let continues = exceeded_at.is_some_and(|at| now < at + EXCEEDED_TIME);
-        PendingRequest {
-            _counted: counted,
-            sending: if continues { Sending::Continues } else { Sending::Waits },
-        }
+        let sending = if exceeded_at.is_some_and(|at| now < at + EXCEEDED_TIME) {
+            Sending::Continues
+        } else if in_flight > 1 {
+            Sending::Overlaps
+        } else {
+            Sending::Waits
+        };
+        PendingRequest { _counted: counted, sending }
     }
 }
 
@@ -59,7 +62,7 @@ mod tests {
             let pending: Vec<_> = (0..requests).map(|_| window.begin_request(true, start + after)).collect();
             pending.last().unwrap().sending
         };
-        assert_eq!([send(5, Duration::ZERO), send(5, Duration::ZERO)], [Sending::Waits; 2]);
+        assert_eq!([send(5, Duration::ZERO), send(5, Duration::ZERO)], [Sending::Overlaps; 2]);
         assert_eq!([send(6, Duration::ZERO), send(1, EXCEEDED_TIME / 2)], [Sending::Continues; 2]);
         assert_eq!(send(1, EXCEEDED_TIME), Sending::Waits);
         assert_eq!(window.begin_request(false, start + EXCEEDED_TIME).sending, Sending::Continues, "acks=0");

@@ -77,8 +77,9 @@ pub(crate) struct OpenSegment {
     commit_bytes: usize,
     /// Whether all topics with records have `append.durability=quorum`.
     has_quorum: bool,
-    /// Upper bound of the bytes of writers that wait for their responses.
+    /// Upper bound of the bytes for `quorum` topics from writers that wait for their responses.
     awaited_bytes: u64,
+    is_urgent: bool,
     subjects: Subjects,
 }
 
@@ -122,6 +123,7 @@ impl OpenSegment {
             commit_bytes: 0,
             has_quorum: true,
             awaited_bytes: 0,
+            is_urgent: false,
             subjects: Subjects::default(),
         }
     }
@@ -148,9 +150,14 @@ impl OpenSegment {
             + submissions.iter().map(|submission| submission.content.object_bytes_max()).sum::<u64>()
     }
 
-    /// Upper bound of the bytes of writers that wait for their responses.
+    /// Upper bound of the bytes for `quorum` topics from writers that wait for their responses.
     pub(crate) fn awaited_bytes(&self) -> u64 {
         self.awaited_bytes
+    }
+
+    /// Whether a writer may send nothing more until this segment is committed.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.is_urgent
     }
 
     pub(crate) fn subjects(&self) -> &Subjects {
@@ -176,7 +183,8 @@ impl OpenSegment {
     pub(crate) fn push(&mut self, submission: Submission, now: Duration) {
         let Submission { content, reply, memory, token, cause, order, sending } = submission;
         self.has_quorum &= content.has_quorum();
-        if self.has_quorum && sending == Sending::Waits {
+        self.is_urgent |= sending == Sending::Waits;
+        if content.has_quorum() && sending != Sending::Continues {
             self.awaited_bytes += content.object_bytes_max();
         }
         self.subjects.add(&content);

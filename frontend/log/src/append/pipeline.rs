@@ -54,6 +54,7 @@ struct AppendPipeline {
     open: OpenSegment,
     /// Small appends that wait for no upload. The three open segments share no subject.
     small: OpenSegment,
+    small_closed_at: Duration,
     /// Small appends that follow an upload in progress.
     following: OpenSegment,
     schedule: CloseSchedule,
@@ -139,6 +140,7 @@ impl AppendPipeline {
             predecessors: FuturesUnordered::new(),
             open: OpenSegment::new(spread),
             small: OpenSegment::new(spread),
+            small_closed_at: Duration::ZERO,
             following: OpenSegment::new(spread),
             schedule,
             allowance: None,
@@ -167,9 +169,10 @@ impl AppendPipeline {
     /// Starts all steps that are possible now. Returns the time until the next timer, if any.
     fn advance(&mut self) -> Option<Duration> {
         let release_after = self.release_expired();
-        let close_after = self.close_if_due();
+        let close_small_after = self.close_small_if_due();
+        let close_after = self.close_open_if_due();
         self.start_uploads();
         self.start_session_call();
-        [release_after, close_after].into_iter().flatten().min()
+        [release_after, close_small_after, close_after].into_iter().flatten().min()
     }
 }

@@ -5,6 +5,7 @@
 pub(crate) mod close;
 pub(crate) mod expected_appends;
 pub(crate) mod inline_budget;
+pub(crate) mod inline_pace;
 pub(crate) mod put_budget;
 pub(crate) mod upload_load;
 pub(crate) mod upload_pace;

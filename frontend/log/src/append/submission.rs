@@ -37,8 +37,10 @@ pub struct Submission {
 /// Whether slow responses would lower the throughput of a writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sending {
-    /// It may have only a few requests in flight, and then waits for a response.
+    /// It may wait for this response before it sends more.
     Waits,
+    /// It has sent this before its earlier responses, but may have only a few requests in flight, and then waits.
+    Overlaps,
     /// It has shown that it keeps sending.
     Continues,
 }

@@ -105,3 +105,22 @@ async fn large_appends_of_a_writer_that_waits_are_uploaded_without_a_budget() {
     assert_eq!(write(&frontend, 60, 140_000, 1).await, 60);
     assert_eq!(frontend.metric("put_budget_wait_seconds_sum").await, 0);
 }
+
+#[tokio::test]
+async fn large_appends_do_not_wait_for_the_budget_of_other_topics() {
+    let frontend =
+        start(FeatureLevel::CURRENT, |settings| settings.append.puts_per_second = Some(0.001)).await;
+    frontend.create_topic("b", 1).await;
+
+    // The budget does not pay for this append within the deadline, so it is in the open segment of a large one.
+    let waits = async { frontend.append("b", "x").await.unwrap() };
+    let large = async {
+        loop {
+            frontend.append("q", &"x".repeat(140_000)).await.unwrap();
+        }
+    };
+    let finished = async {
+        tokio::select! { _ = waits => (), () = large => () }
+    };
+    tokio::time::timeout(DEADLINE, finished).await.unwrap();
+}

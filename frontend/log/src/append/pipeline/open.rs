@@ -7,7 +7,7 @@
 //! |---|---|---|---|
 //! | only `quorum` topics, small | the metadata nodes | no budget | the inline budget |
 //! | only `quorum` topics, large | the object store | no budget | the PUT budget; if that is used up, the inline budget |
-//! | all others | the object store | the PUT budget, with its savings | the PUT budget |
+//! | all others | the object store | the PUT budget, with its savings; none if it has a large part for `quorum` topics | the PUT budget |
 //!
 //! Design: `docs/dev/design/small-appends.md`.
 
@@ -22,6 +22,7 @@ use super::failure::unless_overtaking;
 use crate::append::accumulate::{CloseDecision, OpenSegment, when_to_close};
 use crate::append::in_flight::{InFlightSegment, Stage};
 use crate::append::schedule::close::EarlierSegments;
+use crate::append::schedule::inline_pace;
 use crate::append::schedule::put_budget::FREE_BYTES;
 use crate::append::subjects::Subjects;
 use crate::append::submission::{Sending, Submission, SubmissionGroup};
@@ -123,7 +124,7 @@ impl AppendPipeline {
     fn choose_small(&self, submissions: &[Submission], subjects: &Subjects) -> Option<SmallSegment> {
         let now = self.started.elapsed();
         let bytes = OpenSegment::new(0).object_bytes_with(submissions);
-        let is_awaited = submissions.iter().any(|submission| submission.sending == Sending::Waits);
+        let is_awaited = submissions.iter().any(|submission| submission.sending != Sending::Continues);
         let is_paid = self.time_until_paid(bytes, is_awaited).is_zero() && self.inline.pause(now).is_zero();
         if bytes > self.inline_bytes_max() || !is_paid || subjects.overlaps(self.open.subjects()) {
             return None;
@@ -177,6 +178,11 @@ impl AppendPipeline {
     /// The time until the open segment can be closed without the PUT budget; the maximum if that is never.
     fn inline_wait(&self) -> Duration {
         let bytes = self.open.object_bytes();
+        // These appends would justify an upload of their own, so those of other topics do not hold them back.
+        if self.open.awaited_bytes().min(bytes) > LARGE_BYTES && self.exempts_waiting_writers() {
+            return Duration::ZERO;
+        }
+
         if !self.open.has_quorum() || bytes > self.inline_bytes_max() && bytes <= LARGE_BYTES {
             return Duration::MAX;
         }
@@ -197,15 +203,28 @@ impl AppendPipeline {
         }
     }
 
-    /// Returns the time after which a segment is due, if it waits for a timer.
-    pub(super) fn close_if_due(&mut self) -> Option<Duration> {
-        if self.session_call.is_none() {
-            self.close_small(SmallSegment::Independent);
-        }
+    /// Returns the time after which a small segment is due, if it waits for a timer.
+    pub(super) fn close_small_if_due(&mut self) -> Option<Duration> {
         if !self.following.is_empty() && self.can_commit(&self.following) {
             self.close_small(SmallSegment::Following);
         }
+        if self.small.is_empty() || self.session_call.is_some() {
+            return None;
+        }
 
+        let now = self.started.elapsed();
+        let wait =
+            inline_pace::wait(now - self.small_closed_at, self.small.object_bytes(), self.small.is_urgent());
+        if !wait.is_zero() {
+            return Some(wait);
+        }
+        self.close_small(SmallSegment::Independent);
+        self.small_closed_at = now;
+        None
+    }
+
+    /// Returns the time after which the open segment is due, if it waits for a timer.
+    pub(super) fn close_open_if_due(&mut self) -> Option<Duration> {
         // Read once: a small segment must not be uploaded because the budget has grown between two calls.
         let inline_wait = self.inline_wait();
         if inline_wait.is_zero() && self.open.object_bytes() <= self.inline_bytes_max() {
@@ -265,11 +284,13 @@ impl AppendPipeline {
 
         // An upload that needs no budget leaves the PUT budget to the other topics.
         let mut put_bytes = self.open.fill_level().bytes;
-        let is_exempt = self.open.awaited_bytes() > 0 && self.exempts_waiting_writers();
-        if !is_inline && self.inline_wait().is_zero() && (is_exempt || !self.schedule.is_paid(now, put_bytes))
-        {
-            self.inline.spend(now, self.charged_bytes(&self.open));
-            put_bytes = FREE_BYTES;
+        if !is_inline && self.inline_wait().is_zero() {
+            if self.open.awaited_bytes() > 0 && self.exempts_waiting_writers() {
+                put_bytes = FREE_BYTES;
+            } else if !self.schedule.is_paid(now, put_bytes) {
+                self.inline.spend(now, self.open.object_bytes());
+                put_bytes = FREE_BYTES;
+            }
         }
 
         let next = self.new_segment();
