@@ -115,7 +115,7 @@ def waiting_loop(run: Run) -> None:
 
 def quorum_producers(run: Run) -> None:
     """Producers that send as fast as they can, and whose libraries keep little in flight."""
-    cases = [("Java", JAVA, 1, 8), ("kafka-python", KAFKA_PYTHON, 1, 2), ("kafka-python", KAFKA_PYTHON, 12, 3)]
+    cases = [("Java", JAVA, 1, 4), ("kafka-python", KAFKA_PYTHON, 1, 2), ("kafka-python", KAFKA_PYTHON, 12, 3)]
     with run.cluster(Plan(frontends=1, flags=QUORUM_FLAGS)) as cluster:
         for name, library, partitions, target in cases:
             load = Load(f"{name}-{partitions}", partitions, window=2_000, durability="quorum")
