@@ -306,9 +306,7 @@ impl Scenario {
         }
         if let Some(scenario) = Self::draw_pipeline(seed) {
             let mut scenario = scenario.draw_combined().unwrap_or_else(|| scenario.draw_tables());
-            if let Some(limits) = &mut scenario.inline {
-                limits.is_rate_of_nodes = seed >= INLINE_RATE_SEEDS;
-            }
+            scenario.inline.iter_mut().for_each(|it| it.is_rate_of_nodes = seed >= INLINE_RATE_SEEDS);
             return scenario;
         }
         let mut scenario = Self::draw_base(seed);
