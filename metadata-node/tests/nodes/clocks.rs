@@ -6,7 +6,7 @@ use carnax_platform::clock::{Clock, SystemClock};
 use carnax_rpc::concern::ListConcerns;
 use carnax_rpc::{
     AlterSettings, DeleteTopic, DescribeTopic, ExchangeNotices, FindDead, FindToken, ListDeletedTopics,
-    OpenSession, TopicRef,
+    OpenSession, TopicRef, TransferLeadership,
 };
 
 use crate::cluster::{TIMEOUT, TestCluster};
@@ -126,8 +126,15 @@ async fn until_concern(cluster: &TestCluster, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_wrong_clocks_among_three_are_named_and_move_nothing() {
     let mut cluster = three_nodes_with_data().await;
+
+    // A node that has never known the right time pauses deletions instead. Only leaders are sure to have compared the clocks by now.
+    let former = cluster.leader().await;
+    cluster.call(TransferLeadership { to: None }).await.unwrap();
+    Writer::open(&cluster, "later").await.commit(&cluster).await;
     let leader = cluster.leader().await;
-    let wrong = [leader, (leader + 1) % 3];
+    let follower = if former == leader { (leader + 1) % 3 } else { former };
+
+    let wrong = [leader, follower];
     for node in wrong {
         cluster.set_clock_error(node, 30 * DAY);
     }
