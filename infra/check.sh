@@ -76,6 +76,10 @@ check_other_clouds() {
   cmp "$scratch/key.json" "$host/$(sed -n 's|^GOOGLE_APPLICATION_CREDENTIALS=/etc/carnax/||p' "$host/frontend.env")"
 }
 
+chart_settings() {
+  helm template "$scratch/chart" --set "objectStore.url=s3://carnax,$1" --show-only templates/settings.yaml
+}
+
 check_chart() {
   local values version
   version=$(sed -n 's/^version = "\(.*\)"$/\1/p' ../Cargo.toml)
@@ -96,6 +100,9 @@ check_chart() {
       return 1
     fi
   done
+  # An upgrade from version 0.6 with --reuse-values has no such value.
+  diff <(chart_settings durability=) <(chart_settings durability=null)
+  [[ $(chart_settings durability=quorum) == *'CARNAX_TOPIC_DEFAULT_DURABILITY: "quorum"'* ]]
   scripts/generate-manifests.sh "$scratch/kubernetes"
   diff --recursive kubernetes "$scratch/kubernetes" || { echo "outdated manifests: run infra/scripts/generate-manifests.sh" >&2; return 1; }
   { echo ---; kubectl kustomize kubernetes; echo ---; kubectl kustomize kubernetes/tls; } >>"$scratch/objects.yaml"

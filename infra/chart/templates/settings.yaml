@@ -18,8 +18,11 @@ metadata:
   name: carnax
 data:
   {{- range $name, $value := mergeOverwrite $settings .Values.settings }}
+  {{- /* An upgrade with --reuse-values lacks the values that are newer than its release. */}}
+  {{- if not (kindIs "invalid" $value) }}
   {{- with kindIs "string" $value | ternary $value (toJson $value) }}
   {{ $name }}: {{ quote . }}
+  {{- end }}
   {{- end }}
   {{- end }}
 {{- with .Values.identity.providers }}
