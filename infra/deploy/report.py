@@ -26,7 +26,8 @@ SECRETS = [
     rf"(?i)(<[\w-]{{0,40}}{SECRET_NAME}[\w-]{{0,40}}>)[^<]+",
     rf"(?i)(--[\w-]{{0,40}}{SECRET_NAME}[ \t]+)\S+",
     r"(://)[^/\s]+(?=@)",
-    r"()\bcarnax_[a-z0-9]{16}_[a-z0-9]+",
+    # An operator chooses the id of an administrator's token. A generated token is also found if a log has cut it off.
+    r"()carnax_(?:[a-z0-9]{1,32}_[A-Za-z0-9]{32,}|[a-z0-9]{16}_[a-z0-9]+)",
     r"()\beyJ[\w-]+\.[\w-]+\.[\w-]*",
     r"()\bA[KS]IA[A-Z0-9]{16}\b",
     # The number of an account, also as a part of a name.

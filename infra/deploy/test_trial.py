@@ -63,6 +63,8 @@ class Reports(Case):
             json.dumps({"message": json.dumps({"password": "SeCrEt"})}),
             "proxy http://user:SeCrEt@proxy:3128",
             "carnax_a1hza4qx497ckwfd_secret0secret0secret0",
+            f"refused carnax_ops_{'0' * 26}SeCrEt",
+            f"Bearer%20carnax_a1hza4qx497ckwfd_{'0' * 46}secret",
             "eyJhbGciOiJSUzI1NiJ9.SeCrEt.SeCrEt",
             "ASIASECRETSECRET1234",
             "-----BEGIN PRIVATE KEY-----\nSeCrEt\n-----END PRIVATE KEY-----",
@@ -88,7 +90,7 @@ class Reports(Case):
             r'{"password": "two \" words", "user": "ada"}': '{"password": ***, "user": "ada"}',
             r'{\"token\":\"two words\"}': r'{\"token\":***}',
         }
-        cases |= {text: text for text in ("timestamp=1798761600000", "the token has expired", "invalid token:\nline")}
+        cases |= {text: text for text in ("timestamp=1798761600000", "the token has expired", "invalid token:\nline", "carnax_metadata_leading")}
         for text, expected in cases.items():
             self.assertEqual(without_secrets(text, {}), expected)
 
