@@ -26,6 +26,8 @@ mod queues;
 mod records;
 #[path = "cli/schemas.rs"]
 mod schemas;
+#[path = "cli/status.rs"]
+mod status;
 #[path = "cli/tables.rs"]
 mod tables;
 

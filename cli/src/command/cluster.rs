@@ -6,7 +6,8 @@ mod verify;
 
 use anyhow::{Context, ensure};
 use carnax::admin::{ClusterDetails, Destruction};
-use carnax::{AlterSettingsRequest, ConfigValue, NodeId};
+use carnax::{AlterSettingsRequest, ClusterResponse, ConfigValue, NodeId};
+use carnax_core::metadata::StateComparison;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -90,7 +91,7 @@ impl Cluster {
             Self::Status { check, checksums } => {
                 let mut details = status(global).await?;
                 if checksums {
-                    details.cluster = admin.compare_states().await?;
+                    add_comparison(&mut details, admin.compare_states().await?)?;
                 }
                 out.document(&details, description::cluster)?;
                 out.flush()?;
@@ -143,6 +144,17 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+/// The SDK returns a comparison without its concern, whose kind leads to the runbook.
+fn add_comparison(details: &mut ClusterDetails, compared: ClusterResponse) -> serde_json::Result<()> {
+    if let Some(detail) = compared.states.as_ref().and_then(StateComparison::concern) {
+        let concern = json!({ "kind": "states_differ", "detail": detail });
+        details.concerns.push(serde_json::from_value(concern)?);
+    }
+
+    details.cluster = compared;
+    Ok(())
 }
 
 /// Describes the cluster. Without a quorum, frontends cannot verify an access token that was not in use, but they report

@@ -11,7 +11,7 @@ use carnax_core::id::TopicId;
 use serde_json::{Value, json};
 
 /// Starts a server that chooses the status and the body of each response by the request line.
-fn serve(respond: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+pub(super) fn serve(respond: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("free port");
     let endpoint = format!("http://{}", listener.local_addr().expect("address"));
     std::thread::spawn(move || {

@@ -30,7 +30,7 @@ pub(super) fn is_about(record: &Value, wanted: &str) -> bool {
             "principal.disable" | "principal.enable" => {
                 own.strip_prefix("principal/").is_some_and(|principal| is_principal(wanted, principal))
             }
-            "queue.put" | "queue.alter" => {
+            "queue.put" | "queue.alter" | "queue.declare" => {
                 list("topics").chain([&values["config"][QueueConfig::DEAD_LETTER_TOPIC]]).any(is_topic)
             }
             "topic.undelete" => is_topic(&values["name"]),
@@ -93,7 +93,8 @@ mod tests {
             ("token.create", "token/a", grants, "topic/pays token/a", "topic/a"),
             ("user.alter", "cluster", json!({"User:ann": "set password"}), "user/ann", "user/bob"),
             ("principal.disable", "principal/User:ann", Value::Null, "user/ann token/ann", "user/bob"),
-            ("queue.put", "group/q", queue, "topic/jobs topic/dead group/q", "topic/q"),
+            ("queue.put", "group/q", queue.clone(), "topic/jobs topic/dead group/q", "topic/q"),
+            ("queue.declare", "group/q", queue, "topic/jobs topic/dead group/q", "topic/q"),
             ("topic.undelete", "topic/a", json!({"name": "b"}), "topic/a topic/b", "topic/c"),
         ];
         for (action, resource, values, found, missed) in cases {
