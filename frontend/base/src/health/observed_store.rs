@@ -15,6 +15,7 @@ use carnax_core::cluster_document;
 use carnax_core::id::SegmentId;
 use carnax_core::object_key::{INCARNATION, SegmentKey};
 use carnax_core::offset::ByteRange;
+use carnax_core::segment::SegmentWriter;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
     DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, ObjectStoreError, Payload,
@@ -36,7 +37,6 @@ const SLOW: Duration = Duration::from_secs(2);
 const PROBE_DELAY: Duration = Duration::from_secs(1);
 /// A store is unusable if neither requests nor probes clear its suspicion in this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
-const PROBE_CONTENT: &[u8] = b"probe";
 
 /// Observes the requests to a store. They fail at once while the frontend is withdrawn because of its errors.
 #[derive(Debug)]
@@ -136,7 +136,7 @@ impl ObservedStore {
                 let time = failed.segment.time().saturating_add(at.elapsed());
                 let segment = SegmentId::from_parts(time, entropy.next_u128());
                 let key = SegmentKey::appended(failed.incarnation, segment).to_string();
-                let result = self.inner.put_if_absent(&key, Bytes::from_static(PROBE_CONTENT).into()).await;
+                let result = self.inner.put_if_absent(&key, empty_segment()).await;
                 self.note_probe(Verb::PutIfAbsent, &key, result.err());
             };
             let read = async {
@@ -236,6 +236,11 @@ impl ObservedStore {
         };
         observed.boxed()
     }
+}
+
+/// The content of a probe. A restore reads recent orphans, and would report anything but a segment as damaged.
+fn empty_segment() -> Payload {
+    Payload::new(SegmentWriter::new().seal().chunks)
 }
 
 /// Whether another frontend might not get this error. Throttling applies to all of them.

@@ -4,6 +4,7 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::Incarnation;
 use carnax_core::problem::Problem;
+use carnax_core::segment::Footer;
 use carnax_core::time::Timestamp;
 use carnax_object_store::{Fault, FaultStore, MemoryStore};
 use carnax_platform::entropy::SystemEntropy;
@@ -52,6 +53,19 @@ async fn denied_uploads_are_an_outage_until_a_probe_is_stored_as_a_recent_orphan
 
     let calls = faults.calls_total();
     assert_eq!((check(&store).await, faults.calls_total()), (None, calls));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_probe_is_an_intact_segment_without_records() {
+    let (store, faults) = start().await;
+    faults.deny(&[Verb::PutIfAbsent]);
+    upload(&store).await.unwrap_err();
+    faults.deny(&[]);
+    assert_eq!(check(&store).await, Some(Ok(())));
+
+    let probe = faults.list("1/segments/", "", 10).await.unwrap().objects.remove(0);
+    let (object, _) = faults.get(&probe.key, GetRange::WholeUpTo(probe.size)).await.unwrap();
+    assert_eq!(Footer::verify_object(&object).unwrap().slices().len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
