@@ -248,15 +248,18 @@ impl Fetch {
         let resolving = futures::stream::iter(requests.into_iter().zip(topics))
             .map(|(request, topic)| self.resolve_in(topic, request));
         let resolved: Vec<_> = resolving.buffered(CONCURRENT_PARTITIONS).boxed().collect().await;
+
         let mut targets = Vec::with_capacity(resolved.len());
         let found: Vec<Result<(), Problem>> =
             resolved.into_iter().map(|resolved| resolved.map(|target| targets.push(target))).collect();
+
         // Errors are reported at once.
         let wait = if targets.len() == found.len() { wait } else { Duration::ZERO };
         // A plan does not exceed the limit of its partition by much.
         let limits = targets.iter().map(|target| target.request.max_bytes);
         let min_bytes = limits.fold(size.min_bytes.min(size.max_bytes), u64::min);
         self.plan_or_wait(&mut targets, min_bytes, wait, arrived, interrupt).await?;
+
         self.read_targets(targets, found, size).await
     }
 
@@ -272,6 +275,7 @@ impl Fetch {
         let planned: Vec<Planned> = targets.iter().map(readable).collect();
         let Allocation { shares, reserved } = allocate(&planned, size, self.memory.response_bytes_max());
         let memory = if reserved == 0 { None } else { Some(self.memory.reserve(reserved).await?) };
+
         let mut read = self.read_all(&targets, &shares).await;
         if let Some(max_bytes) = size.strict_max_bytes {
             let partitions = read.iter_mut().zip(&planned);

@@ -61,6 +61,7 @@ impl Fetch {
             let names: Vec<_> =
                 requests.iter().map(|request| (request.topic.clone(), request.partition)).collect();
             let token = requests.first().and_then(|request| request.token.clone());
+
             let first = match size.strict_max_bytes {
                 Some(_) => 0,
                 None => self.next_first.fetch_add(1, Ordering::Relaxed) % requests.len().max(1),
@@ -68,6 +69,7 @@ impl Fetch {
             requests.rotate_left(first);
             let (mut results, memory) = self.fetch_all(requests, size, wait, arrived, interrupt).await?;
             results.rotate_right(first);
+
             let mut partitions = Vec::with_capacity(names.len());
             for ((topic, partition), result) in names.into_iter().zip(results) {
                 // The response can be a success that has errors for some partitions.

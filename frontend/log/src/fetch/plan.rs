@@ -37,6 +37,7 @@ impl Fetch {
         let max_slices = (QUERY_SLICES_MAX / per_query).min(limits::PLAN_SLICES_MAX);
         let uncommitted =
             targets.first().is_some_and(|target| target.request.visibility == Visibility::Uncommitted);
+
         for is_last_attempt in [false, true] {
             let queries: Vec<PlanFetch> =
                 targets.iter().map(|target| self.query(target, max_slices)).collect();
@@ -45,6 +46,7 @@ impl Fetch {
                 self.metrics.planned_partitions.inc_by(fetches.len() as u64);
                 answers.extend(self.client.plan_fetches(fetches, uncommitted).await?);
             }
+
             let mut completions = Vec::with_capacity(answers.len());
             for ((target, query), answer) in targets.into_iter().zip(&queries).zip(answers) {
                 completions.push(async move {
@@ -59,6 +61,7 @@ impl Fetch {
                     target
                 });
             }
+
             targets =
                 futures::stream::iter(completions).buffered(CONCURRENT_PARTITIONS).boxed().collect().await;
             targets.retain(|target| target.answer.is_none());
@@ -100,12 +103,14 @@ impl Fetch {
             }
             plan.slices.shrink_to_fit();
         }
+
         if plan.topic_id != target.topic.id {
             match self.topics.refresh(&query.topic.name).await {
                 Ok(topic) => target.topic = topic,
                 Err(problem) => return Some(Err(problem)),
             }
         }
+
         target.request.topic_id = Some(plan.topic_id);
         target.request.from = FetchFrom::Offset(plan.start);
         Some(Ok(plan))

@@ -123,12 +123,14 @@ impl Fetch {
                 (slice, self.read_slice(source, on, start, max_bytes, None, reader).await)
             })
             .buffered(CONCURRENT_SLICES);
+
         while let Some((slice, read)) = reads.next().await {
             let read = match read {
                 Ok(read) => read,
                 Err(_) if !all.batches.is_empty() => return Ok(all),
                 Err(failure) => return Err(failure),
             };
+
             for mut fetched in read.batches {
                 let length = fetched.batch.bytes().len() as u64;
                 let full = bytes + length > request.max_bytes || records >= u64::from(request.max_records);
@@ -141,11 +143,13 @@ impl Fetch {
                 all.next_offset = fetched.end_offset();
                 all.batches.push(fetched);
             }
+
             match read.damage {
                 Some(_) if !all.batches.is_empty() => return Ok(all),
                 Some(damage) => return Err(damage),
                 None => all.next_offset = read.next_offset.max(all.next_offset),
             }
+
             // The limits end within the slice. Smaller batches of the next slice could still fit, but must not be
             // returned before the rest of this one.
             if read.next_offset < slice.end_offset {
@@ -175,6 +179,7 @@ impl Fetch {
             let read = split(&Buffers::from_iter([bytes.clone()]), slice, from, split_max);
             return Ok(read.unwrap_or_else(|| all_damaged(slice, on, from, "invalid batch")));
         }
+
         if is_read_whole(slice, from, if time.is_some() { 0 } else { max_bytes }) {
             let bytes = self.read_bytes(slice, slice.bytes, reader).await?;
             if let Some(read) = split(&bytes, slice, from, split_max) {
@@ -186,6 +191,7 @@ impl Fetch {
                 Err(error) => all_damaged(slice, on, from, &unusable(&error)),
             });
         }
+
         let located = match self.footer(slice, reader).await {
             Ok(footer) => locate(&footer, slice, on, from, max_bytes, time),
             Err(error) => Err(error),
@@ -198,6 +204,7 @@ impl Fetch {
         let (Some(first), Some(last)) = (located.first(), located.last()) else {
             return Ok(SliceRead::until(slice.end_offset));
         };
+
         let start = first.bytes.start;
         let length = last.bytes.start + last.bytes.length - start;
         let range = ByteRange { start, length };
@@ -247,6 +254,7 @@ async fn read_footer(
     if let Some(footer) = cache.footers.get(&slice.segment) {
         return Ok(footer);
     }
+
     let size = slice.segment_size;
     let mut tail_bytes = reader.tail_bytes(size).min(size);
     loop {

@@ -31,7 +31,9 @@ pub(super) async fn divert(
         Vec::from_iter(appends.iter().map(|append| &*append.topic).filter(|topic| follows(topic)));
     let before = Queried::now(services, following).await;
 
-    let (mut answers, mut forwarded, mut seen) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+    let mut answers = BTreeMap::new();
+    let mut forwarded = BTreeMap::new();
+    let mut seen = BTreeSet::new();
     for (at, mut append) in std::mem::take(appends).into_iter().enumerate() {
         match is_for_source(&before, &mut append) {
             Ok(false) => appends.push(append),
@@ -51,6 +53,7 @@ pub(super) async fn divert(
     let stored = forwarded.values().zip(&answered).filter(|(_, answer)| answer.is_ok());
     let stored = Vec::from_iter(stored.map(|(append, _)| &*append.topic));
     let after = Queried::now(services, stored).await;
+
     for ((at, append), mut answer) in forwarded.iter().zip(answered) {
         if answer.is_ok() && !services.settings.deliberate_bugs.makes(DeliberateBug::TrustForwardedWrites) {
             answer = after.get(&append.topic).and_then(|topic| check_forwards(&topic)).and(answer);

@@ -146,6 +146,7 @@ impl Accept {
             {
                 return targets.iter().map(|_| Err(problem.clone().into())).collect();
             }
+
             let memory = Arc::new(memory);
             let mut submissions = Vec::with_capacity(targets.len());
             let mut submitted = Vec::with_capacity(targets.len());
@@ -183,6 +184,7 @@ impl Accept {
                     _in_progress: self.context.in_progress.token(),
                 }));
             }
+
             if submissions.is_empty() {
                 return submitted;
             }
@@ -235,6 +237,7 @@ impl Accept {
         let on = TopicPartition { topic: topic.id, partition: valid.partition };
         let link = stamp.map(|_| BatchLink { content: valid.content.finish(), predecessor, sends_ahead });
         let commit = UnitCommit { batch: stamp, link, transaction, ..UnitCommit::default() };
+
         let mut checked = self.check_limits(&topic, &valid);
         if checked.as_ref().is_err_and(|refused| refused.has_invalid_timestamp) {
             // The clock of this frontend may be the wrong one.
@@ -245,6 +248,7 @@ impl Accept {
         if checked.is_ok() && topic.validation != SchemaValidation::Off {
             checked = Box::pin(self.check_values(&topic, &valid, queries)).await;
         }
+
         if checked.is_err()
             && stamp.is_some()
             && let Some(appended) = Box::pin(self.stored_batch(on, first, &commit, queries)).await?
@@ -252,6 +256,7 @@ impl Accept {
             return Ok(Accepted::Stored(appended));
         }
         checked?;
+
         let commit = UnitCommit { key_moduli: key_moduli([valid.key_modulus(&topic)]), ..commit };
         let parts = vec![PartitionBatches { on, batches: valid.batches, encoded_by_frontend: false }];
         let mut unit = Box::new(Unit {

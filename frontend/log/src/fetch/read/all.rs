@@ -40,6 +40,7 @@ impl Fetch {
         // partition that needs it gets the error or tries again.
         let gets = futures::stream::iter(self.gets_for(targets, window));
         let gets = gets.buffer_unordered(self.settings.lagging_reads_max).count().boxed();
+
         let mut reads = Vec::with_capacity(targets.len());
         for (target, share) in targets.iter().zip(&window.shares) {
             reads.push(async move {
@@ -53,6 +54,7 @@ impl Fetch {
         }
         let mut reads =
             futures::stream::iter(reads).buffered(CONCURRENT_PARTITIONS).collect::<Vec<_>>().boxed();
+
         tokio::select! {
             biased;
             results = &mut reads => return results,
@@ -69,6 +71,7 @@ impl Fetch {
             if plan.slices.is_empty() {
                 continue;
             }
+
             let reader = window.reader(target, plan, share);
             for slice in slices_to_read(plan, share, reader) {
                 if plan.inline_bytes(slice).is_none() && is_read_whole(slice, plan.start, share) {
@@ -99,6 +102,7 @@ impl Fetch {
         let mut topic = Arc::clone(&target.topic);
         let mut new_plan = None;
         let mut missing = Vec::new();
+
         loop {
             let plan = new_plan.as_ref().unwrap_or(plan);
             let reader = window.reader(target, plan, request.max_bytes);
