@@ -382,7 +382,7 @@ macro_rules! command {
             let inner = Arc::clone(&inner);
             async move {
                 match inner.command(Command::$request(request)).await? {
-                    Reply::$reply(reply) => Ok(reply),
+                    Reply::$reply(reply) => Ok(reply.into()),
                     other => panic!("unexpected reply {other:?}"),
                 }
             }

@@ -45,7 +45,7 @@ async fn retain(handle: &Handle) -> bool {
             return true;
         }
         match handle.propose(Command::Retain { partitions }).await {
-            Ok(Reply::Retained { moved }) => {
+            Ok(Reply::Retained { moved, .. }) => {
                 tracing::debug!(partitions = moved, "retention: log start offsets moved");
                 handle.metrics().jobs.retained.inc_by(moved);
                 if moved == 0 {

@@ -251,7 +251,9 @@ fn woken_by(reply: &Reply) -> &[PartitionNotice] {
         | Reply::MessagesChanged { woken, .. }
         | Reply::MessagesRedriven { woken, .. }
         | Reply::MessagesSettled { woken, .. }
+        | Reply::Retained { woken, .. }
         | Reply::SegmentsSettled { woken, .. } => woken,
+        Reply::PartitionTrimmed(trimmed) => trimmed.woken.as_slice(),
         _ => &[],
     }
 }

@@ -160,7 +160,10 @@ impl State {
 /// # Errors
 /// `feature_level_too_low`.
 pub fn check_level(command: &Command, level: FeatureLevel) -> Result<(), Problem> {
-    let needed = command.level();
+    require_level(command.level(), level)
+}
+
+fn require_level(needed: FeatureLevel, level: FeatureLevel) -> Result<(), Problem> {
     if needed <= level {
         return Ok(());
     }

@@ -24,7 +24,7 @@ use carnax_rpc::{self as rpc, Call};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::contract::Apply;
-pub use self::contract::{CommandRequest, Outcome, RequestVisitor};
+pub use self::contract::{CommandRequest, Outcome, RequestVisitor, Trimmed};
 use self::level::when;
 use crate::cluster::fence::Fence;
 use crate::feature_level::FeatureLevel;
@@ -59,7 +59,7 @@ commands! {
 
     /// Moves the log start of a partition forward.
     TrimPartition(TrimPartition { topic, partition, before })
-        -> PartitionTrimmed(rpc::TrimmedPartition), level(1), rpc;
+        -> PartitionTrimmed(Trimmed), level(1), rpc;
 
     /// Initializes the cluster; the first command of its log. Idempotent for the same cluster and disk. The proposing
     /// node gets id 1 and votes.
@@ -254,6 +254,8 @@ commands! {
     } -> Retained {
         /// Number of partitions whose log start moved.
         moved: u64,
+        /// The partitions whose long polls must ask again.
+        woken: Vec<rpc::PartitionNotice>,
     }, level(5), internal;
 
     /// Removes dead objects that were deleted from the object store.

@@ -47,7 +47,7 @@ mod wakeup;
 
 pub use apply::{check_fence, check_level, check_open, due, fenced, is_commit_unchanged, is_time_known};
 pub use cluster::fence::Fence;
-pub use command::{Command, CommandRequest, Outcome, Reply, RequestVisitor, visit_requests};
+pub use command::{Command, CommandRequest, Outcome, Reply, RequestVisitor, Trimmed, visit_requests};
 pub use entry::{Entry, EntryError};
 pub use feature_level::FeatureLevel;
 pub use group::MEMBER_EPOCH as CLASSIC_MEMBER_EPOCH;

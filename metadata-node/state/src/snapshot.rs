@@ -63,6 +63,7 @@
 //! | `transaction_waits`, after `pending_offsets` | 16 |
 //! | `once_scans`, after `topic_changes`; `abandoned_letters`, after `holes`; `floor`, `turns` and `bucket` in `queue` | 16 |
 //! | `inherited_token`, after `configured_tokens` | 16 |
+//! | `strays`, after `tokens`; `stray_appends` in `topic` | 16 |
 //! | `end` | 1 |
 //!
 //! `end` contains the number of frames before it and a CRC32C over all their contents, to detect missing or reordered

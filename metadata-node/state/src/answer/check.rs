@@ -20,7 +20,7 @@ pub fn check_command(
     request: &CheckCommand,
     now: Timestamp,
 ) -> Result<CommandChecked, Problem> {
-    let command = match request.clone() {
+    let mut command = match request.clone() {
         CheckCommand::AbortTransaction(request) => Command::AbortTransaction(request),
         CheckCommand::AlterSettings(request) => Command::AlterSettings(request),
         CheckCommand::AlterTopic(request) => Command::AlterTopic(request),
@@ -36,7 +36,10 @@ pub fn check_command(
         CheckCommand::ResetQueue(request) => Command::ResetQueue(request),
         CheckCommand::TrimPartition(request) => Command::TrimPartition(request),
     };
-    let entry = Entry { level: state.cluster()?.level, log_time: now, commands: vec![command] };
+    let level = state.cluster()?.level;
+    command.drop_newer_hints(level);
+
+    let entry = Entry { level, log_time: now, commands: vec![command] };
     let index = LogIndex(state.applied.0.saturating_add(1));
 
     for outcome in state.clone().apply(index, &entry) {

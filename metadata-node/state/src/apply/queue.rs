@@ -10,7 +10,8 @@ use carnax_rpc::{
     QueueReset, ReceiveMessages, RedriveMessages, ResetQueue, SettleMessages, UnitSettlement,
 };
 
-use crate::command::{self, Apply, Outcome, Reply};
+use super::check_level;
+use crate::command::{self, Apply, Command, Outcome, Reply};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::queue::{
@@ -45,6 +46,12 @@ impl Apply for DeclareQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let request @ PutQueue { queue, token, .. } = &self.definition;
         check_name(state, queue)?;
+
+        // The settings count only for a new queue, so the level of the command cannot include them.
+        if !state.groups.queues.by_name.contains_key(queue) {
+            check_level(&Command::PutQueue(request.clone()), at.level)?;
+        }
+
         state.edit_queue(at, queue, token.as_ref(), Letters::Keep, |queues, edit| {
             queues.declare(edit, request)
         })

@@ -68,7 +68,10 @@ impl Apply for ReplaceSlices {
 impl Apply for command::Retain<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         at_most("partitions", self.partitions.len(), limits::RETAIN_PARTITIONS_MAX)?;
-        let (mut moved, mut positions) = (0, 0);
+
+        let mut moved = 0;
+        let mut positions = 0;
+        let mut woken = Vec::new();
         let mut slices_left = if at.level >= FeatureLevel::BOUNDED_ENTRIES {
             Threshold::RetainedSlices.of(RETAIN_SLICES_MAX)
         } else {
@@ -83,16 +86,18 @@ impl Apply for command::Retain<'_> {
             let start =
                 retention::log_start(known, &state.segments, &state.tables, holds, expiry, &mut slices_left);
             let Some(start) = start else { continue };
+
             moved += 1;
             positions += state.groups.queues.readers(&topic.name);
             state.move_log_start(at, *on, start);
+            woken.extend(state.groups.queues.woken_by_trim(&state.topics, *on));
             if at.level >= FeatureLevel::BOUNDED_ENTRIES
                 && positions >= Threshold::RetainedPositions.of(RETAIN_POSITIONS_MAX)
             {
                 break;
             }
         }
-        Ok(Reply::Retained { moved })
+        Ok(Reply::Retained { moved, woken })
     }
 }
 

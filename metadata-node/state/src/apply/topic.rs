@@ -8,11 +8,9 @@ use carnax_core::name::FencingToken;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{TABLE_MODE, TopicName};
-use carnax_rpc::{
-    AlterTopic, PartitionFence, SetFencingToken, TokenNow, TopicDescription, TrimPartition, TrimmedPartition,
-};
+use carnax_rpc::{AlterTopic, PartitionFence, SetFencingToken, TokenNow, TopicDescription, TrimPartition};
 
-use crate::command::{self, Apply, Outcome, Reply};
+use crate::command::{self, Apply, Outcome, Reply, Trimmed};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::log::topic::PartitionRef;
@@ -89,7 +87,10 @@ impl Apply for TrimPartition {
         }
         let on = TopicPartition { topic: id, partition: self.partition };
         state.check_exported(PartitionRef { on, topic, partition }, self.before)?;
-        Ok(Reply::PartitionTrimmed(TrimmedPartition { log_start: state.move_log_start(at, on, self.before) }))
+
+        let log_start = state.move_log_start(at, on, self.before);
+        let woken = state.groups.queues.woken_by_trim(&state.topics, on);
+        Ok(Reply::PartitionTrimmed(Trimmed { log_start, woken }))
     }
 }
 

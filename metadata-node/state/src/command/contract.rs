@@ -1,7 +1,9 @@
 //! What the state machine and the metadata node expect of a command.
 
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_rpc::Call;
+use carnax_rpc::{Call, PartitionNotice, TrimmedPartition};
+use serde::{Deserialize, Serialize};
 
 use super::{Command, Reply};
 use crate::log::segment::Moment;
@@ -31,4 +33,19 @@ pub trait RequestVisitor {
     /// Visits one type of request.
     #[must_use]
     fn visit<R: CommandRequest>(self) -> Self;
+}
+
+/// The reply to a trim, with a notice that is not part of the reply to its RPC.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trimmed {
+    /// The log start after the command.
+    pub log_start: Offset,
+    /// The partition, if its long polls must ask again.
+    pub woken: Option<PartitionNotice>,
+}
+
+impl From<Trimmed> for TrimmedPartition {
+    fn from(trimmed: Trimmed) -> Self {
+        Self { log_start: trimmed.log_start }
+    }
 }

@@ -125,7 +125,7 @@ macro_rules! impl_request {
             }
 
             fn from_reply(reply: Reply) -> Option<<Self as Call>::Reply> {
-                if let Reply::$reply(reply) = reply { Some(reply) } else { None }
+                if let Reply::$reply(reply) = reply { Some(reply.into()) } else { None }
             }
         }
     };

@@ -8,11 +8,11 @@ use carnax_core::id::TopicPartition;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_rpc::MessageRange;
+use carnax_rpc::{MessageRange, PartitionNotice};
 use imbl::OrdMap;
 
 use super::endings::Ending;
-use super::{Queue, Queues, Run};
+use super::{Queue, Queues, Run, notice};
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
 
@@ -36,6 +36,13 @@ impl Sweep {
 impl Queues {
     pub(crate) fn needs_sweep(&self) -> bool {
         !self.sweeping.is_empty() || !self.deleted.is_empty()
+    }
+
+    /// The notice for a partition that was just trimmed, if a queue loses runs. Other messages may wait for their slots or keys.
+    pub(crate) fn woken_by_trim(&self, topics: &Topics, on: TopicPartition) -> Option<PartitionNotice> {
+        let names = self.of_partition(topics, on)?;
+        let mut queues = names.iter().filter_map(|name| self.by_name.get(name));
+        if queues.any(|queue| queue.sweep.stale.contains_key(&on)) { notice(topics, on) } else { None }
     }
 
     /// Sweeps up to `budget` runs. Small queues come first, so that they do not wait for large ones.

@@ -93,7 +93,7 @@ fn has_effect(reply: &Reply) -> bool {
         Reply::TransactionsExtended(reply) => reply.count > 0,
         Reply::MirrorChanged(reply) => reply.refused.is_empty(),
         Reply::MessagesClaimed(changed) | Reply::MessagesRedriven { redriven: changed, .. } => !changed.ranges.is_empty(),
-        Reply::Retained { moved: count } | Reply::MembersExpired { count } | Reply::ReleasesExpired { count } => *count > 0,
+        Reply::Retained { moved: count, .. } | Reply::MembersExpired { count } | Reply::ReleasesExpired { count } => *count > 0,
         Reply::TableLeased(is_done) | Reply::GroupPhaseEnded { ended: is_done } => *is_done,
         _ => true,
     }

@@ -10,9 +10,10 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_rpc::mirror::{self, Fence, MirrorId, MirroredPartition, MirroredTopic, Phase, Stop, TopicChange};
-use carnax_rpc::{AlterTopic, CreateTopic, TopicRef};
+use carnax_rpc::{AlterTopic, CreateTopic, TopicConfig, TopicRef};
 
 use super::{TIMESTAMP_TYPE, at_most, conflict, require};
+use crate::apply::require_level;
 use crate::command::{self, Apply};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
@@ -35,7 +36,7 @@ impl State {
         let owner = &self.mirrors.by_id[&mirror];
         require(!owner.is_closed && owner.options.selects_topic(name.as_str()), "a selected topic")?;
         at_most(self.mirrors.topic_count(mirror) + 1, mirror::TOPICS_MAX)?;
-        Config::read(config, at.level)?;
+        check_source_config(config, at.level)?;
         let is_range = |(start, end): (&Offset, &Offset)| start <= end && *end <= Offset::MAX;
         require(
             starts.len() <= ends.len() && starts.iter().zip(ends).all(is_range),
@@ -101,7 +102,7 @@ impl State {
         partitions: u32,
         config: &ConfigEntries,
     ) -> Result<(), Problem> {
-        Config::read(config, at.level)?;
+        check_source_config(config, at.level)?;
         let mut changes = differences(&row.topic.source_config, config);
         changes.remove(TIMESTAMP_TYPE);
         let grows = partitions > self.topics.of_unit(id)?.partition_count();
@@ -239,4 +240,13 @@ pub(super) fn retry(row: &mut Row, skip_deleted: bool) {
 fn differences(old: &ConfigEntries, new: &ConfigEntries) -> BTreeMap<String, Option<String>> {
     let changed = old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name));
     changed.map(|name| (name.clone(), new.get(name).cloned())).collect()
+}
+
+/// A source can have entries that are newer than this cluster. Older nodes refuse only that topic, so the level of the command
+/// cannot include them.
+fn check_source_config(config: &ConfigEntries, level: FeatureLevel) -> Result<(), Problem> {
+    for needed in config.keys().filter_map(|name| TopicConfig::level_of(name)) {
+        require_level(FeatureLevel(needed), level)?;
+    }
+    Config::read(config, level).map(drop)
 }

@@ -13,7 +13,9 @@ use carnax_rpc::mirror::{
     self, ChangeMirror, CopiedBatch, Fence, ListMirroredTopics, MirrorChange, MirrorId, MirrorOptions, Stop,
     TopicChange, TopicStatus, UnitCopy,
 };
-use carnax_rpc::{AlterTopic, BatchStamp, DescribeTopic, SegmentCommit, UnitCommit, UnitOutcome};
+use carnax_rpc::{
+    AlterTopic, BatchStamp, DescribeTopic, KEY_PLACEMENT_ENFORCED, SegmentCommit, UnitCommit, UnitOutcome,
+};
 use proptest::prelude::*;
 
 use crate::support::{
@@ -312,6 +314,27 @@ proptest! {
             let TopicStatus { stored, partitions, .. } = status(&writer);
             // The table has exported nothing, so the log start stays.
             assert_eq!((stored.phase.is_promoted(), partitions[0].log_start.0, partitions[0].end.0), (is_promoted, 0, end));
+        }
+    }
+}
+
+/// Version 0.6 refuses the unknown entry, and cannot read a snapshot with it.
+#[test]
+fn an_entry_of_the_source_is_copied_only_at_its_feature_level() {
+    let config = || [(KEY_PLACEMENT_ENFORCED.to_owned(), "true".to_owned())].into();
+    for (level, is_copied) in [(FeatureLevel::V0_6, false), (FeatureLevel::V0_7, true)] {
+        for exists in [false, true] {
+            let mut writer = Writer::of(Cluster::of_level(level));
+            writer.cluster.apply(put()).unwrap();
+
+            let mut change = add(0, None);
+            if exists {
+                assert!(changes(&mut writer, change));
+                change = TopicChange::Configure { partitions: 1, config: config() };
+            } else if let TopicChange::Add { config: entries, .. } = &mut change {
+                *entries = config();
+            }
+            assert_eq!(changes(&mut writer, change), is_copied, "{level:?}, {exists}");
         }
     }
 }

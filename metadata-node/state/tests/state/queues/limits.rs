@@ -2,12 +2,15 @@
 //!
 //! The model in `turns` checks that no limit is exceeded.
 
+use carnax_core::error_code::ErrorCode;
 use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::SettleAction::{Acknowledge, Renew};
 use carnax_rpc::UnsettledReason::LeaseLost;
+use carnax_rpc::{AlterTopic, DeclareQueue, PutQueue};
 
 use super::administration::wakeup;
-use super::{LEASE, Workers, leased, put, range};
+use super::{LEASE, Workers, leased, on, put, range, settlement};
+use crate::support::{code, topic_ref, trim};
 
 fn limited_by(workers: &Workers) -> Option<String> {
     workers.describe().limited_by
@@ -108,6 +111,30 @@ fn a_slot_is_free_after_a_settlement_and_at_the_end_of_a_lease() {
 }
 
 #[test]
+fn a_trim_or_retention_that_frees_a_slot_wakes_the_polls() {
+    for removal in [trim("t", 0, 1), Command::Retain { partitions: vec![on(0)] }] {
+        let mut workers = Workers::new(2, &[("concurrency.max", "1"), ("retention.wait.ms", "0")]);
+        let config = [("retention.ms".to_owned(), Some("1000".to_owned()))].into();
+        workers
+            .apply(Command::AlterTopic(AlterTopic { topic: topic_ref("t"), partitions: None, config }))
+            .unwrap();
+        workers.append(0, 1);
+        workers.receive(1, 1);
+        workers.wait(LEASE / 2);
+        workers.append(1, 1);
+        assert_eq!(poll(&mut workers), LEASE / 2);
+
+        workers.apply(removal.clone()).unwrap();
+        assert_eq!(workers.woken, [0], "{removal:?}");
+        assert_eq!(workers.receive(2, 1), [(1, 0..1, 1)]);
+
+        workers.settle_all(vec![settlement(2, range(1, 0..1), Acknowledge)]);
+        workers.apply(trim("t", 1, 1)).unwrap();
+        assert!(workers.woken.is_empty(), "the queue has lost nothing");
+    }
+}
+
+#[test]
 fn a_lease_that_has_ended_continues_only_with_a_free_slot() {
     for repeats_receive in [false, true] {
         let mut workers = Workers::new(2, &[("concurrency.max", "1"), ("backoff.ms", "600000")]);
@@ -186,4 +213,18 @@ fn the_settings_need_level_16() {
     ] {
         assert_eq!(Command::PutQueue(put(None, &[(name, "1")])).level(), FeatureLevel::V0_7, "{name}");
     }
+}
+
+/// Version 0.6 refuses the unknown setting for a new queue, and ignores it for an existing one.
+#[test]
+fn a_declaration_creates_no_queue_with_a_limit_below_level_16() {
+    let mut workers = Workers::of_level(FeatureLevel::V0_6, 1, &[]);
+    let declare = |name: &str| {
+        let definition = PutQueue { queue: name.parse().unwrap(), ..put(Some(&["t"]), &[("rate.max", "1")]) };
+        Command::DeclareQueue(DeclareQueue { definition })
+    };
+    assert_eq!(code(workers.apply(declare("new"))), ErrorCode::FeatureLevelTooLow);
+    workers.apply(declare("q")).unwrap();
+
+    Workers::new(1, &[]).apply(declare("new")).unwrap();
 }

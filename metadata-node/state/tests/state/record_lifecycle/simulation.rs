@@ -340,7 +340,7 @@ impl LogSimulation {
         let partitions = answer::due_retention(&self.cluster.state, self.now(), 100);
         let due = partitions.len();
         match self.cluster.apply(Command::Retain { partitions }) {
-            Ok(Reply::Retained { moved }) => assert_eq!(moved, due as u64),
+            Ok(Reply::Retained { moved, .. }) => assert_eq!(moved, due as u64),
             other => panic!("{other:?}"),
         }
         self.coverage.record(Event::LogStartMoved, due);
