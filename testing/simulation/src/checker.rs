@@ -7,6 +7,7 @@ mod guarantees;
 mod kafka;
 mod leases;
 mod offsets;
+mod placement;
 pub(crate) mod progress;
 mod service;
 mod tables;
@@ -73,6 +74,8 @@ pub(crate) enum Promise {
     Isolation,
     /// Each key keeps its last committed value.
     Compaction,
+    /// The metadata names each offset at which a key is outside its partition.
+    Placement,
     /// A message has at most one valid lease, and none after it is finished.
     Leases,
     /// A message is not delivered before the older ones of its key or partition are finished.
@@ -124,6 +127,7 @@ impl fmt::Display for Breach {
             Promise::Transactions => "transactions",
             Promise::Isolation => "isolation",
             Promise::Compaction => "compaction",
+            Promise::Placement => "placement",
             Promise::Leases => "leases",
             Promise::Order => "order",
             Promise::Messages => "messages",
@@ -176,6 +180,7 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     offsets::check(history, &mut breaches);
     service::check(history, &mut breaches);
     transactions::check(history, &mut breaches);
+    placement::check(&history.pipeline, &mut breaches);
     leases::check(history, &mut breaches);
     tables::check(history, &mut breaches);
     combined::check(history, &mut breaches);

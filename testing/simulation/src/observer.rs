@@ -11,11 +11,14 @@ use carnax_core::manifest_page::ManifestPage;
 use carnax_core::offset::Offset;
 use carnax_object_store::{GetRange, ObjectStore};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_rpc::keys::{LocateKey, key_hash};
 use carnax_rpc::{DescribeTopic, FetchFrom, ListManifests, ListPages, PlanFetch, TopicRef};
 
 use crate::bucket::RemoteStore;
+use crate::history::pipeline::KeyLocation;
 use crate::history::{Fetch, LastReference, Partition, Recorder};
 use crate::hosts::HostResult;
+use crate::scenario::pipeline::ENTRIES;
 use crate::scenario::{INPUT, NODES};
 use crate::world::{
     START, SimulatedNetwork, SplitMix, faults_end, has_larger_appends, has_quorum, now, settled,
@@ -56,6 +59,36 @@ pub(crate) async fn watch_ends(recorder: Recorder) -> HostResult {
         let Ok(described) = channel.call(describe_input(), RPC_TIMEOUT).await else { continue };
         for (partition, offsets) in (0..).zip(&described.offsets) {
             recorder.lock().fetches.push(end_as_fetch(partition, offsets.high_watermark.0, started));
+        }
+    }
+    Ok(())
+}
+
+/// Records where the metadata expects the stored keys of the topic `entries`. It runs last, so it changes nothing else in a seed.
+pub(crate) async fn locate_keys(recorder: &Recorder) -> HostResult {
+    let stored = recorder.lock().pipeline.stored.clone();
+    let records = ENTRIES.iter().filter_map(|log| stored.get(log)).flat_map(BTreeMap::values);
+    let mut keys: BTreeSet<u8> = records.map(|record| record.key).collect();
+
+    for node in NODES.into_iter().cycle() {
+        let settings = ChannelSettings::default();
+        let channel = Channel::new(Arc::new(SimulatedNetwork), &format!("{node}:7001"), &settings)?;
+        while let Some(key) = keys.first().copied() {
+            let topic = TopicRef { name: ENTRIES[0].topic.parse()?, id: None };
+            let Ok(found) = channel.call(LocateKey { topic, hash: key_hash(&[key]) }, RPC_TIMEOUT).await
+            else {
+                break;
+            };
+
+            let others = found.others.iter().map(|range| (range.partition.0, range.from.0..range.until.0));
+            let location =
+                KeyLocation { partition_count: found.topic.partition_count, others: others.collect() };
+            recorder.lock().pipeline.locations.insert(key, location);
+            recorder.count("keys located");
+            keys.remove(&key);
+        }
+        if keys.is_empty() {
+            break;
         }
     }
     Ok(())

@@ -27,11 +27,21 @@ pub(crate) struct PipelineHistory {
     pub(crate) stored: BTreeMap<Log, BTreeMap<u64, Record>>,
     /// When they were read.
     pub(crate) stored_at: Duration,
+    /// What the metadata says at the end about each key of the topic `entries`.
+    pub(crate) locations: BTreeMap<u8, KeyLocation>,
     /// The committed offset of each group at that time.
     pub(crate) offsets: BTreeMap<&'static str, u64>,
     /// How long long polls went on after a commit in the healed cluster.
     pub(crate) wake_ups: Vec<(Isolation, Duration)>,
     pub(crate) queue: WorkHistory,
+}
+
+/// Where a read by key would search.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyLocation {
+    pub(crate) partition_count: u32,
+    /// The offsets of each other partition.
+    pub(crate) others: BTreeMap<u32, Range<u64>>,
 }
 
 /// The erasure of a key.

@@ -48,7 +48,11 @@ pub(super) fn add(
             bucket,
             recorder: recorder.clone(),
         };
-        return sim.client("clients", run.run(clients, seeds));
+        let recorder = recorder.clone();
+        return sim.client("clients", async move {
+            Box::pin(run.run(clients, seeds)).await?;
+            Box::pin(observer::locate_keys(&recorder)).await
+        });
     }
     if let Some((pipeline, rules)) = scenario.pipeline.zip(scenario.tables) {
         let timeout = pipeline.transaction_timeout;
@@ -73,7 +77,7 @@ pub(super) fn add(
             if scenario.seed.is_multiple_of(SEEDS_PER_SLOW_PRODUCER) {
                 Box::pin(transaction::slow::run(seeds.next(), &objects, &recorder)).await?;
             }
-            Ok(())
+            Box::pin(observer::locate_keys(&recorder)).await
         });
     }
     if scenario.outage.is_some() {
