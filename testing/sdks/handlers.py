@@ -77,11 +77,12 @@ def a_key_that_has_moved_is_not_empty(trial: Trial) -> None:
     sdk.frontend.call("PATCH", path, {"partitions": 8})
     assert outcomes(sdk) == {FOUND, REFUSED}
 
-    # The newest record is right, but the history is in two partitions.
+    # The newest record is right, but the history is in two partitions. Below level 16, their order is unknown.
     append_to_accounts(sdk, "2")
-    assert outcomes(sdk, 0) == {FOUND, "found stale_routing condition_failed"}
-    for partition in range(4):
-        append_to_accounts(sdk, None, partition=partition)
+    is_ordered = sdk.frontend.call("GET", "/v1/cluster")["metadata"]["feature_level"] >= 16
+    assert outcomes(sdk, 0) == {FOUND, f"{'found' if is_ordered else 'stale_routing'} stale_routing condition_failed"}
+    for number in range(ACCOUNTS):
+        mark_as_moved(sdk, f"account-{number}")
 
     # A tombstone elsewhere may be meant for the value, until that is appended again.
     assert outcomes(sdk, 0) == {FOUND, "stale_routing stale_routing condition_failed"}
@@ -108,6 +109,15 @@ def a_key_in_a_chosen_partition_is_not_empty(trial: Trial) -> None:
     append_to_accounts(sdk, "2")
     append_to_accounts(sdk, "3", partition=0)
     assert outcomes(sdk, 0) == {FOUND, "stale_routing stale_routing condition_failed"}
+
+
+def mark_as_moved(sdk: Sdk, key: str) -> None:
+    """Appends the tombstone that a refusal advises, if the key was in another one of four partitions."""
+    own = sdk.frontend.call("GET", f"/v1/topics/{sdk.name}/records?key={key}&at=latest")
+    if own["partition"] >= 4:
+        headers = [["carnax-moved-to", f"{own['partition']}:{own['high_watermark']}"]]
+        tombstone = {"key": key, "value": None, "partition": own["partition"] - 4, "headers": headers}
+        sdk.frontend.call("POST", f"/v1/topics/{sdk.name}/records", {"records": [tombstone]})
 
 
 def append_to_accounts(sdk: Sdk, value: str | None, **place: int) -> None:

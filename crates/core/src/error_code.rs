@@ -95,7 +95,7 @@ error_codes! {
     TopicExists = "topic_exists", 409, false, None;
     /// The topic id belongs to a deleted topic; another topic has the name now.
     TopicRecreated = "topic_recreated", 409, false, None;
-    /// The partition count used for routing is no longer current; route again.
+    /// The partition count used for routing is no longer current, or a key has moved or has records in another partition.
     StaleRouting = "stale_routing", 409, true, None;
     /// The sequence does not follow the last one.
     SequenceGap = "sequence_gap", 409, false, None;

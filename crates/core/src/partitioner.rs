@@ -1,6 +1,11 @@
 //! The default partitioner for keyed records, compatible with Kafka's Java clients.
 
 use crate::id::PartitionIndex;
+use crate::offset::Offset;
+use crate::record::Header;
+
+/// The header of a tombstone that moves its key to another partition. The value is `PARTITION:OFFSET`.
+pub const MOVED_TO_HEADER: &str = "carnax-moved-to";
 
 /// The partition of a key: `murmur2(key) & 0x7fffffff % partition_count`.
 ///
@@ -9,6 +14,15 @@ use crate::id::PartitionIndex;
 pub fn partition_of(key: &[u8], partition_count: u32) -> PartitionIndex {
     assert!(partition_count > 0, "a topic has at least one partition");
     PartitionIndex((murmur2(key) & 0x7fff_ffff) % partition_count)
+}
+
+/// The offset from which on the records of a partition are newer than a tombstone elsewhere, if [its header](MOVED_TO_HEADER)
+/// names that partition.
+pub fn moved_to(tombstone: &[Header], partition: PartitionIndex) -> Option<Offset> {
+    let header = tombstone.iter().find(|header| header.key == MOVED_TO_HEADER.as_bytes())?;
+    let text = std::str::from_utf8(header.value.as_deref()?).ok()?;
+    let digits = text.strip_prefix(&format!("{partition}:"))?;
+    digits.parse().ok().filter(|_| !digits.starts_with('+')).map(Offset)
 }
 
 /// Austin Appleby's MurmurHash2 (32 bits, little-endian) with the seed of Kafka's clients.
@@ -36,6 +50,16 @@ pub fn murmur2(key: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_valid_header_for_the_partition_moves_a_key() {
+        for (value, expected) in
+            [("1:42", Some(42)), ("2:42", None), ("11:42", None), ("1:", None), ("1:+2", None), ("42", None)]
+        {
+            let header = Header { key: MOVED_TO_HEADER.into(), value: Some(value.into()) };
+            assert_eq!(moved_to(&[header], PartitionIndex(1)), expected.map(Offset), "{value}");
+        }
+    }
 
     /// Values from Kafka's `UtilsTest.testMurmur2`, and others computed with its clients.
     #[test]

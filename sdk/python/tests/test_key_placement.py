@@ -2,8 +2,10 @@
 
 import functools
 import json
+import re
 import unittest.mock
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import httpx
@@ -81,25 +83,64 @@ class KeyPlacementTest(DevCase):
         self.assertEqual(outcomes(topic, "new"), [None, [], True])
         return strays
 
+    def move(self, topic: Topic, key: str, value: int) -> None:
+        """Follows the advice of the refusal."""
+        with self.assertRaises(CarnaxError) as raised:
+            topic.key(key).latest()
+        advice = re.search("records in partition ([0-9]+):.* with the header (.+?)=(.+?),", str(raised.exception))
+        assert advice, raised.exception
+
+        topic.append(Record(None, key=key, partition=int(advice[1]), headers={advice[2]: advice[3]}))
+        topic.append(Record(value, key=key))
+
     def test_keys_of_librdkafka_are_right_or_refused_until_they_are_moved(self) -> None:
         topic = self.new_topic(PARTITIONS)
         partitions = self.produce(1)
         strays = self.check_right_or_refused(topic, partitions)
 
         for key in strays:
-            partition = partitions[key]
-            assert isinstance(partition, int)
-            topic.append(Record(None, key=key, partition=partition))
-        topic.append(Record(1, key=key) for key in strays)
+            self.move(topic, key, 1)
         self.assertEqual([outcomes(topic, key) for key in KEYS], [[1, [1], "condition_failed"]] * len(KEYS))
 
     def test_a_key_that_librdkafka_has_deleted_elsewhere_returns_no_older_value(self) -> None:
         topic = self.new_topic(PARTITIONS)
-        topic.append(Record(1, key=key) for key in KEYS)
+        topic.append(Record(1, key=key, timestamp=datetime.now(UTC) + timedelta(minutes=30)) for key in KEYS)
         partitions = self.produce(None)
+        strays = [key for key in KEYS if partitions[key] != partition_of(key.encode(), PARTITIONS)]
         for key in KEYS:
-            is_stray = partitions[key] != partition_of(key.encode(), PARTITIONS)
-            self.assertEqual(outcomes(topic, key)[0], "stale_routing" if is_stray else None, key)
+            self.assertEqual(outcomes(topic, key)[0], "stale_routing" if key in strays else None, key)
+
+        for key in strays:
+            self.move(topic, key, 2)
+        self.assertEqual([outcomes(topic, key) for key in strays], [[2, [1, 2], "condition_failed"]] * len(strays))
+
+    def test_an_append_fails_only_if_a_record_of_its_own_key_overtakes_it_elsewhere(self) -> None:
+        topic = self.new_topic(2)
+        overtaken, other, *_ = (key for key in KEYS if partition_of(key.encode(), 2) == 0)
+        stray = {"key": overtaken, "value": "0", "partition": 1}
+
+        async def overtake(request: httpx.Request, send: Send) -> httpx.Response:
+            if request.method == "POST":
+                self.call("POST", f"/topics/{self.name}-own/records", {"records": [stray]})
+            return await send()
+
+        with intercepted(overtake):
+            handle = topic.key(overtaken)
+            for _ in ["the call", "its repeat"]:
+                with self.assertRaises(CarnaxError) as raised:
+                    handle.append_if_unchanged(Record(1), None)
+                self.assertEqual((raised.exception.code, raised.exception.side_effects), ("stale_routing", True))
+            topic.key(other).append_if_unchanged(Record(1), None)
+        self.assertEqual([outcomes(topic, key)[1] for key in [overtaken, other]], ["stale_routing", [1]])
+
+    def test_a_key_that_was_deleted_before_a_growth_is_created_again(self) -> None:
+        topic = self.new_topic(1)
+        key = next(key for key in KEYS if partition_of(key.encode(), 2) == 1)
+        topic.append([Record(1, key=key), Record(None, key=key)])
+        self.call("PATCH", f"/topics/{self.name}-own", {"partitions": 2})
+
+        self.assertEqual(outcomes(topic, key), [None, [], True])
+        self.assertEqual(outcomes(topic, key), ["again", ["again"], "condition_failed"])
 
     def test_an_open_transaction_hides_no_value_of_another_partition(self) -> None:
         topic, key = self.new_topic(2), KEYS[0]

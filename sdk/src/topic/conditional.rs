@@ -38,7 +38,8 @@ impl Key {
     /// `condition_failed` if the key has changed: [`actual`](RequestError::actual) is the offset of its newest record, and is
     /// absent if it has none. `unavailable` if the partition stays busy. `Invalid` without records, or if one has another key
     /// or partition. Those of [`latest`](Self::latest) and of an [append](AtomicAppend::send). Nothing is stored, unless
-    /// [side effects](RequestError::side_effects) are possible.
+    /// [side effects](RequestError::side_effects) are possible, as with the `stale_routing` for a record that the key got in
+    /// another partition during the append.
     pub async fn append_if_unchanged(
         &self,
         records: impl IntoIterator<Item = Record>,
@@ -61,7 +62,7 @@ impl Key {
         let deadline = scanner.client.operation(true).deadline;
         while seen.last == since {
             // This follows the read of the own partition, so that no record there can hide a value elsewhere.
-            self.check_elsewhere(&scanner, since).await.map_err(not_stored)?;
+            let known = self.check_elsewhere(&scanner, since).await.map_err(not_stored)?;
             let attempt =
                 append.clone().expect_next_offset(scanner.topic.as_str(), scanner.partition, seen.end);
             let error = match attempt.send_with_route(&scanner.topic, scanner.route).await {
@@ -69,6 +70,9 @@ impl Key {
                     let end = Offset(seen.end.0 + records.len() as u64);
                     let last = Offset(end.0 - 1);
                     self.remember(Checkpoint { last: Some(last), end });
+                    if let Some(known) = &known {
+                        Box::pin(scanner.search_added(known)).await.map_err(stored)?;
+                    }
                     return Ok(last);
                 }
                 Err(error) => error,
@@ -146,6 +150,10 @@ fn conflict(scanner: &Scanner, expected: Option<Offset>, actual: Option<Offset>)
         document.facts.expected = expected.map(|offset| offset.to_string());
         document.facts.actual = actual.map(|offset| offset.to_string());
     })
+}
+
+fn stored(error: RequestError) -> RequestError {
+    error.with_side_effects(SideEffects::Possible)
 }
 
 /// A read without a response has stored nothing.

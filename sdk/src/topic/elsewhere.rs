@@ -7,20 +7,26 @@ use std::collections::BTreeMap;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
-use carnax_core::time::Timestamp;
+use carnax_core::partitioner::{MOVED_TO_HEADER, moved_to};
 use http::Method;
 use serde::Deserialize;
 
 use super::scan::Scanner;
+use crate::consumer::ConsumedRecord;
 use crate::error::RequestError;
 use crate::transport::ApiRequest;
 
 /// For each other partition, an offset before which the key has no value.
 pub(super) type Searched = BTreeMap<PartitionIndex, Offset>;
 
+/// For each other partition, an offset before which a search has accounted for all records of the key.
+#[derive(Debug, Default)]
+pub(super) struct Known(BTreeMap<PartitionIndex, Offset>);
+
 #[derive(Deserialize)]
 struct Place {
     partition: PartitionIndex,
+    high_watermark: Offset,
     /// Absent below feature level 16.
     other_partitions: Option<Vec<OtherPartition>>,
     newest_from: Option<Offset>,
@@ -51,15 +57,12 @@ impl Scanner {
         &self,
         last: Option<Offset>,
         searched: &mut Searched,
-    ) -> Result<(), RequestError> {
-        let request = self.request("at=latest");
-        let place: Place =
-            Box::pin(self.client.execute(&request, self.client.operation(true))).await?.json()?;
-        if place.partition != self.partition {
-            return Err(self.moved(self.partition, place.partition));
-        }
+    ) -> Result<Known, RequestError> {
+        let place = self.locate().await?;
+        let listed = place.other_partitions.iter().flatten();
+        let mut known = Known(listed.map(|other| (other.partition, other.until)).collect());
         if place.newest_from.is_some() && last >= place.newest_from {
-            return Ok(());
+            return Ok(known);
         }
 
         let others = match place.other_partitions {
@@ -67,6 +70,7 @@ impl Scanner {
             None => self.all_other_partitions().await?,
         };
         for OtherPartition { partition, from, until } in others {
+            known.0.insert(partition, until);
             let from = searched.get(&partition).map_or(from, |searched| from.max(*searched));
             if from >= until {
                 continue;
@@ -74,26 +78,50 @@ impl Scanner {
 
             let scanned = Self { partition, ..self.clone() }.scan(Some(from)).await?;
             if let Some(record) = scanned.last
-                && (record.value.is_some()
-                    || self.deletes_own_value(record.timestamp, place.newest_from).await?)
+                && (record.value.is_some() || self.deletes_own_value(&record, place.newest_from).await?)
             {
-                return Err(self.found_in(partition));
+                return Err(self.found_in(partition, place.high_watermark));
             }
             searched.insert(partition, scanned.end);
+        }
+        Ok(known)
+    }
+
+    /// After an append, fails if the key has got a record in another partition since a search.
+    pub(super) async fn search_added(&self, known: &Known) -> Result<(), RequestError> {
+        let others = self.locate().await?.other_partitions.unwrap_or_default();
+        for OtherPartition { partition, from, until } in others {
+            let from = known.0.get(&partition).map_or(from, |known| from.max(*known));
+            let other = Self { partition, ..self.clone() };
+            if from < until && other.scan(Some(from)).await?.last.is_some() {
+                let detail = format!(
+                    "the records are stored, but the key has meanwhile got a record in partition {partition}: read the key again"
+                );
+                return Err(self.stale_routing(&detail, self.partition));
+            }
         }
         Ok(())
     }
 
-    /// Whether the newest record in the key's own partition is a value that is not newer than a tombstone elsewhere.
+    async fn locate(&self) -> Result<Place, RequestError> {
+        let request = self.request("at=latest");
+        let place: Place =
+            Box::pin(self.client.execute(&request, self.client.operation(true))).await?.json()?;
+        if place.partition != self.partition {
+            return Err(self.moved(self.partition, place.partition));
+        }
+        Ok(place)
+    }
+
+    /// Whether the newest record in the key's own partition is a value that is not known to be newer than a tombstone elsewhere.
     async fn deletes_own_value(
         &self,
-        deleted: Timestamp,
+        tombstone: &ConsumedRecord,
         newest_from: Option<Offset>,
     ) -> Result<bool, RequestError> {
         let Some(own) = Box::pin(self.scan(None)).await?.last else { return Ok(false) };
-        Ok(own.value.is_some()
-            && own.timestamp <= deleted
-            && newest_from.is_none_or(|newest| own.offset < newest))
+        let newer_from = [newest_from, moved_to(&tombstone.headers, self.partition)];
+        Ok(own.value.is_some() && newer_from.into_iter().flatten().all(|newer| own.offset < newer))
     }
 
     /// The error of a handle whose key has moved.
@@ -101,12 +129,12 @@ impl Scanner {
         self.stale_routing(&format!("added partitions moved the key from partition {from} to {to}"), to)
     }
 
-    fn found_in(&self, partition: PartitionIndex) -> RequestError {
+    fn found_in(&self, partition: PartitionIndex, own_end: Offset) -> RequestError {
         let detail = format!(
-            "the key belongs into partition {}, but has records in partition {partition}: read them, append a tombstone there, \
-             and then append the current value by key; partitions were added, or a producer assigns keys in another way \
-             (librdkafka without partitioner=murmur2_random)",
-            self.partition
+            "the key belongs into partition {own}, but has records in partition {partition}: read them, append a tombstone there \
+             with the header {MOVED_TO_HEADER}={own}:{own_end}, and then append the current value by key; partitions were added, \
+             or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)",
+            own = self.partition
         );
         self.stale_routing(&detail, self.partition)
     }

@@ -8,7 +8,7 @@ use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 
-use super::elsewhere::Searched;
+use super::elsewhere::{Known, Searched};
 use super::scan::{Scanned, Scanner};
 use crate::client::Client;
 use crate::consumer::ConsumedRecord;
@@ -145,20 +145,21 @@ impl Key {
         Ok(scanned)
     }
 
-    /// Fails if another partition has a value of the key that may be newer than the record at `last`.
+    /// Fails if another partition has a value of the key that may be newer than the record at `last`. Returns none if the
+    /// handle searches no other partitions.
     pub(super) async fn check_elsewhere(
         &self,
         scanner: &Scanner,
         last: Option<Offset>,
-    ) -> Result<(), RequestError> {
+    ) -> Result<Option<Known>, RequestError> {
         if self.named_partition.is_some() || scanner.route.partition_count == 1 {
-            return Ok(());
+            return Ok(None);
         }
 
         let mut searched = self.memory().searched.clone();
         let result = Box::pin(scanner.search_elsewhere(last, &mut searched)).await;
         self.memory().searched = searched;
-        result
+        result.map(Some)
     }
 
     pub(super) fn remember(&self, checkpoint: Checkpoint) {

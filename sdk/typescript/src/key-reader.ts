@@ -1,5 +1,7 @@
 import { CarnaxError } from './error.js';
 import { fetchPartitions, type FetchOptions, type Position } from './fetch.js';
+import { findAdded, type Known } from './key/elsewhere.js';
+import { keyBase64, KeyPartition } from './key/partition.js';
 import { type ApiRecord, decodeRecord } from './record.js';
 import type { Transport } from './transport.js';
 
@@ -56,6 +58,27 @@ export async function checkOtherPartitions(
     const isDeleted = error instanceof CarnaxError && error.code === 'offset_below_log_start';
     if (!isDeleted && !isUnknownParameter(error)) throw error;
   }
+}
+
+/** Fails with `conflict` if the key has got a record in another partition since `known`, which it advances. */
+export async function checkAddedElsewhere(
+  transport: Transport,
+  topic: string,
+  key: string,
+  known: Known,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const address = { transport, topic, format: 'bytes', keyBase64: keyBase64(key) } as const;
+  const current = await KeyPartition.locate(address, signal).catch((error: unknown) => {
+    if (!isUnknownParameter(error)) throw error;
+  });
+  const partition = current ? await findAdded(current, known, signal) : undefined;
+  if (partition === undefined) return;
+
+  const message =
+    `the key has got a record in partition ${partition}: read that partition; a producer assigns keys in another way ` +
+    '(librdkafka without partitioner=murmur2_random)';
+  throw new CarnaxError(message, { code: 'conflict', facts: { reason: 'key_elsewhere', topic, partition } });
 }
 
 /** The query that selects a key from a place on. */

@@ -1,13 +1,12 @@
 // The server has conditions only on whole partitions. So an append checks the key, requires that the partition still
 // ends where the check ended, and starts again if it does not. docs/dev/design/key-reads.md has the reasons.
 import type { AppendResult } from './append.js';
-import { encodeBase64 } from './base64.js';
 import { CarnaxError, withSideEffects } from './error.js';
 import { withNewKey } from './idempotency.js';
 import { jobId, type JobIds, withIds } from './job-id.js';
 import { KeyBackoff } from './key/backoff.js';
-import { OtherPartitions } from './key/elsewhere.js';
-import { type KeyAddress, KeyPartition } from './key/partition.js';
+import { findAdded, type Known, OtherPartitions } from './key/elsewhere.js';
+import { type KeyAddress, keyBase64, KeyPartition } from './key/partition.js';
 import { checkNames } from './options.js';
 import { callOnce, persistent } from './persist.js';
 import { encodeRecord, type NewRecord, type StoredRecord, type ValueFormat } from './record.js';
@@ -36,6 +35,7 @@ interface Attempt<T> {
   /** Encoded, without a key. */
   records: readonly string[];
   checked: Checked<T>;
+  elsewhere: Known;
   idempotencyKey: string;
 }
 
@@ -128,10 +128,10 @@ export class Key<T> {
         [cause, delayMs] = ['has an open transaction', backoffMs(++polls, Math.random())];
       } else {
         // This follows the read of the own partition, so that no record there can hide a value elsewhere.
-        await this.#checkPlace(checked.partition, checked.last, signal);
+        const elsewhere = await this.#checkPlace(checked.partition, checked.last, signal);
         const started = performance.now();
         const outcome = await withNewKey(transport, idempotencyKey =>
-          this.#send({ records, checked, idempotencyKey }, signal, false),
+          this.#send({ records, checked, elsewhere, idempotencyKey }, signal, false),
         );
         if (typeof outcome !== 'number') {
           backoff.succeeded();
@@ -177,10 +177,24 @@ export class Key<T> {
   }
 
   /** Fails if the key has moved, or has a value elsewhere that may be newer than the record at `last`. */
-  async #checkPlace(known: KeyPartition<T>, last: number | undefined, signal: Signal): Promise<void> {
+  async #checkPlace(known: KeyPartition<T>, last: number | undefined, signal: Signal): Promise<Known> {
+    return this.#others.check(await this.#locateAgain(known, signal), last, signal);
+  }
+
+  /** Fails if the key has got a record in another partition while a stored attempt was on its way. */
+  async #checkNotOvertaken({ checked, elsewhere }: Attempt<T>, signal: Signal): Promise<void> {
+    const partition = await findAdded(await this.#locateAgain(checked.partition, signal), elsewhere, signal);
+    if (partition === undefined) return;
+
+    const message = `the records are stored, but the key has meanwhile got a record in partition ${partition}: read the key again`;
+    const facts = { partition: checked.partition.index };
+    throw new CarnaxError(message, { code: 'stale_routing', sideEffects: 'possible', facts });
+  }
+
+  async #locateAgain(known: KeyPartition<T>, signal: Signal): Promise<KeyPartition<T>> {
     const current = await KeyPartition.locate<T>(this.#address, signal);
     checkSame(known, current);
-    await this.#others.check(current, last, signal);
+    return current;
   }
 
   /** A read of a topic that was created again starts anew. One of a key that has moved would miss its history. */
@@ -221,6 +235,7 @@ export class Key<T> {
     const head = JSON.stringify({ ...place, key_base64: keyBase64 }).slice(0, -1);
     const records = attempt.records.map(record => `${head},${record.slice(1)}`);
     const condition = JSON.stringify({ ...place, expected_next_offset: end });
+    let mayBeStored = isRepeat;
     try {
       const { results } = await transport.send<{ results: [{ base_offset: number; append_time: number }] }>({
         method: 'POST',
@@ -229,6 +244,9 @@ export class Key<T> {
         headers: { 'idempotency-key': attempt.idempotencyKey },
         signal,
       });
+      mayBeStored = true;
+      await this.#checkNotOvertaken(attempt, signal);
+
       const [{ base_offset: baseOffset, append_time: appendTime }] = results;
       const count = records.length;
       this.#checked = { partition, last: baseOffset + count - 1, end: baseOffset + count };
@@ -240,7 +258,7 @@ export class Key<T> {
     } catch (error) {
       const isRefusal = error instanceof CarnaxError;
       if (isRefusal && error.code === 'condition_failed') return Number(error.facts['actual']);
-      if (isRefusal && error.sideEffects === 'none' && !isRepeat) throw error;
+      if (isRefusal && error.sideEffects === 'none' && !mayBeStored) throw error;
       this.#unresolved = attempt;
       throw isRefusal ? withSideEffects(error, 'possible') : error;
     }
@@ -290,10 +308,4 @@ function checkOffset(since: number | null | undefined): number | undefined {
 function signalOf(call: string, options: KeyOptions): Signal {
   checkNames(`the options of ${call}`, options, ['signal']);
   return options.signal;
-}
-
-function keyBase64(key: unknown): string {
-  if (typeof key === 'string') return encodeBase64(new TextEncoder().encode(key));
-  if (key instanceof Uint8Array) return encodeBase64(key);
-  throw new TypeError('invalid key: expected a string or a Uint8Array');
 }

@@ -7,7 +7,7 @@ import {
   fetchPartitions,
   type Position,
 } from './fetch.js';
-import { checkOtherPartitions, keyReader } from './key-reader.js';
+import { checkAddedElsewhere, checkOtherPartitions, keyReader } from './key-reader.js';
 import { findOffsets, type TopicOffsets } from './offsets.js';
 import { partitionOf } from './partitioner.js';
 import { callOnce, persistent } from './persist.js';
@@ -33,7 +33,7 @@ export interface ReadOptions {
   /**
    * Reads only the records with this key, from `partition` or else from the one that appends with this key go to. If
    * that changes because partitions are added, the error is `stale_routing`. If the read would miss a
-   * value in another partition, it is `conflict`. A follower checks that once a minute, unless it began at `'latest'`.
+   * value in another partition, it is `conflict`. A follower checks that once a minute.
    */
   key?: string | undefined;
   /** Whether to wait for new records at the end, also during outages. Default: false. */
@@ -78,6 +78,7 @@ export async function* readTopic<T>(
   }
   // The partitions that start at their earliest record, until their first response.
   const unread = new Set(isFromStart ? place.offsets.keys() : []);
+  const known = new Map(place.offsets.entries());
   let refreshed = Date.now();
   for (;;) {
     const positions = openPositions(topic, place, ends).filter(
@@ -110,8 +111,12 @@ export async function* readTopic<T>(
     if (follow && Date.now() - refreshed > PARTITIONS_REFRESH_MS) {
       await call(() => addPartitions(transport, topic, place, signal));
       selectedPartition(options, countAtStart, place.offsets.length);
-      if (key !== undefined && keyStart && place.offsets.length > 1) {
-        await call(() => checkOtherPartitions(transport, topic, { key, ...keyStart }, signal));
+      if (key !== undefined && options.partition === undefined && place.offsets.length > 1) {
+        await call(() =>
+          keyStart
+            ? checkOtherPartitions(transport, topic, { key, ...keyStart }, signal)
+            : checkAddedElsewhere(transport, topic, key, known, signal),
+        );
       }
       refreshed = Date.now();
     }

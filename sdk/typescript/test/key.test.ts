@@ -5,6 +5,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Carnax, CarnaxError, type Key, type Topic } from '../src/index.js';
+import { partitionOf } from '../src/partitioner.js';
 import { ADMIN_TOKEN, type Server, startServer } from './server.js';
 import { hasKafkaClient, startProducer } from './transaction.js';
 
@@ -249,6 +250,36 @@ test('a repeat after the end of its idempotency key reports no conflict', OPTION
     else assert.equal(String((await repeat).results[0]?.baseOffset), await conflict(key, undefined));
     assert.deepEqual(await values(key), [1]);
   }
+});
+
+test('an append fails only if a record of its own key overtakes it elsewhere', OPTIONS, async () => {
+  const { topic, path, intercept } = await fixture('overtaken', { partitions: 2 });
+  const records = [{ key: 'a', value: '0', partition: 1 - partitionOf('a', 2) }];
+  intercept(async ({ method }, send) => {
+    if (method === 'POST') await admin('POST', `${path}/records`, { records });
+    return send();
+  });
+  const overtaken = topic.key('a').appendIfUnchanged({ value: 1 }, undefined);
+  await assert.rejects(overtaken, { code: 'stale_routing', sideEffects: 'possible' });
+  const neighbor = ['b', 'c', 'd', 'e'].find(name => partitionOf(name, 2) === partitionOf('a', 2));
+  assert.ok(neighbor);
+  await topic.key(neighbor).appendIfUnchanged({ value: 1 }, undefined);
+});
+
+test('a tombstone elsewhere stops a key, whatever its timestamp, until it is moved', OPTIONS, async () => {
+  const { topic, path } = await fixture('moved', { partitions: 2 });
+  const own = partitionOf('a', 2);
+  await topic.append({ key: 'a', value: 1 });
+  const tombstone = { key: 'a', value: null, partition: 1 - own, timestamp: 1_500_000_000_000 };
+  for (const headers of [[], [['carnax-moved-to', `${own}:1`]]]) {
+    await admin('POST', `${path}/records`, { records: [{ ...tombstone, headers }] });
+    await assert.rejects(topic.key('a').latest(), new RegExp(`carnax-moved-to=${own}:1,`));
+  }
+
+  // The stray record of another key ends what the cluster knows about the order.
+  await topic.append({ key: 'a', value: 2 });
+  await topic.append({ key: 'b', value: 0, partition: 1 - partitionOf('b', 2) });
+  assert.deepEqual(await values(topic.key('a')), [1, 2]);
 });
 
 test('a busy partition is a timeout, and no conflict', OPTIONS, async () => {

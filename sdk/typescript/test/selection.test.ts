@@ -116,6 +116,30 @@ test('one key is read and followed, until it moves to another partition', async 
   assert.deepEqual(await values(topic.read({ key, partition: 0 })), [0, 2, 4]);
 });
 
+test('a follower from the end fails only for a later record in another partition', async t => {
+  const topic = carnax.topic<number>('late-elsewhere');
+  await topic.create({ partitions: 2 });
+  const stray = { key: 'k', value: 0, partition: 1 - partitionOf('k', 2) };
+  await topic.append(stray);
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+
+  // Each poll finds a record, and a minute passes.
+  const polled = new Carnax({
+    endpoint: server.endpoint,
+    fetch: async (input, init) => {
+      if ((input as string).includes('?key=')) {
+        await topic.append({ key: 'k', value: 1 });
+        t.mock.timers.tick(61_000);
+      }
+      return fetch(input, init);
+    },
+  });
+  const follower = polled.topic('late-elsewhere').read({ key: 'k', from: 'latest', follow: true });
+  for (let count = 0; count < 2; count++) assert.equal((await follower.next()).value?.value, 1);
+  await topic.append(stray);
+  await assert.rejects(follower.next(), { code: 'conflict', reason: 'key_elsewhere' });
+});
+
 test('a key in another partition is not reported as missing', async t => {
   const topic = carnax.topic<number>('elsewhere');
   await topic.create({ partitions: 2 });

@@ -5,13 +5,15 @@
 //!
 //! Design: `docs/dev/design/key-reads.md`.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
-use carnax_core::partitioner::partition_of;
+use carnax_core::partitioner::{MOVED_TO_HEADER, moved_to, partition_of};
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::record::Record;
 use carnax_core::time::Timestamp;
@@ -225,11 +227,14 @@ impl Fetch {
     async fn search_key(&self, place: &mut KeyPlace, since: Timestamp) -> Result<(), Problem> {
         let mut scans: Vec<_> = place.others.iter().copied().map(RangeScan::new).collect();
         let key = Some(&place.key);
-        let mut deletion = None;
+        let own = place.partition;
+        // For the last tombstone of each partition: the offset from which on the records of the own one are newer.
+        let mut deletions = BTreeMap::new();
         let scanning = self.scan(&place.topic, &mut scans, key, SCAN_BYTES_MAX, |scan, offset, record| {
             if record.key.as_ref() == key {
                 if record.value.is_none() {
-                    deletion = deletion.max(Some((record.timestamp, scan.range.partition)));
+                    deletions
+                        .insert(scan.range.partition, moved_to(&record.headers, own).unwrap_or(Offset::MAX));
                 }
                 let is_wanted = record.timestamp >= since || scan.found.is_some();
                 scan.found = (record.value.is_some() && is_wanted).then_some(offset);
@@ -240,10 +245,12 @@ impl Fetch {
         let found = partitions_of(&scans, |scan| scan.found.is_some());
         let open = partitions_of(&scans, |scan| !scan.is_done);
         if let Some(first) = found.first() {
-            return Err(place.refusal(Reason::KeyElsewhere, found_elsewhere(place, &found), *first));
+            let detail = found_elsewhere(place, &found, self.own_offsets(place).await?.end);
+            return Err(place.refusal(Reason::KeyElsewhere, detail, *first));
         }
-        if let Some((time, partition)) = deletion {
-            self.check_deletion(place, time, partition).await?;
+        if let Some((partition, newer_from)) = deletions.into_iter().max_by_key(|(_, offset)| *offset) {
+            let newer_from = newer_from.min(place.newest_from.unwrap_or(Offset::MAX));
+            self.check_deletion(place, partition, newer_from).await?;
         }
         match open.first() {
             None => Ok(()),
@@ -256,40 +263,66 @@ impl Fetch {
         }
     }
 
-    /// Fails if the newest record in the key's own partition is a value that is not newer than a tombstone in another one.
+    /// Fails if a tombstone in `partition` may delete the newest record of the key's own one: a value before `newer_from`.
     async fn check_deletion(
         &self,
         place: &KeyPlace,
-        deleted: Timestamp,
         partition: PartitionIndex,
+        newer_from: Offset,
     ) -> Result<(), Problem> {
-        let topic = TopicRef { name: place.topic.name.clone(), id: Some(place.topic.id) };
-        let described = self.client.query(DescribeTopic { topic, with_offsets: true }).await?;
-        let Some(own) = described.offsets.get(place.partition.0 as usize) else { return Ok(()) };
-        let from = own.log_start;
-        let until = own.high_watermark;
+        let own = self.own_offsets(place).await?;
+        // The value of a repair follows `newer_from` closely, however large the partition is.
+        if newer_from < own.end {
+            let scanning = self.scan_own(place, newer_from.max(own.start)..own.end, |scan, offset, _| {
+                scan.found = Some(offset);
+                scan.is_done = true;
+            });
+            if scanning.await?.found.is_some() {
+                return Ok(());
+            }
+        }
 
+        let scanning = self.scan_own(place, own.clone(), |scan, offset, record| {
+            scan.found = (record.value.is_some() && offset < newer_from).then_some(offset);
+        });
+        let scan = scanning.await?;
+        if !scan.is_done {
+            return Err(place.refusal(Reason::KeyMayBeElsewhere, too_large(place, &[partition]), partition));
+        }
+        if scan.found.is_some() {
+            let detail = found_elsewhere(place, &[partition], own.end);
+            return Err(place.refusal(Reason::KeyElsewhere, detail, partition));
+        }
+        Ok(())
+    }
+
+    /// Visits the records of the key in its own partition.
+    async fn scan_own(
+        &self,
+        place: &KeyPlace,
+        offsets: Range<Offset>,
+        mut visit: impl FnMut(&mut RangeScan, Offset, &Record),
+    ) -> Result<RangeScan, Problem> {
+        let Range { start: from, end: until } = offsets;
         let mut scans =
             [RangeScan::new(StrayRange { partition: place.partition, from, until, is_confirmed: true })];
         let key = Some(&place.key);
         let scanning = self.scan(&place.topic, &mut scans, key, SCAN_BYTES_MAX, |scan, offset, record| {
             if record.key.as_ref() == key {
-                let is_newer =
-                    record.timestamp > deleted || place.newest_from.is_some_and(|newest| offset >= newest);
-                scan.found = (record.value.is_some() && !is_newer).then_some(offset);
+                visit(scan, offset, record);
             }
         });
         scanning.await?;
 
-        if !scans[0].is_done {
-            return Err(place.refusal(Reason::KeyMayBeElsewhere, too_large(place, &[partition]), partition));
-        }
-        match scans[0].found {
-            Some(_) => {
-                Err(place.refusal(Reason::KeyElsewhere, found_elsewhere(place, &[partition]), partition))
-            }
-            None => Ok(()),
-        }
+        let [scan] = scans;
+        Ok(scan)
+    }
+
+    async fn own_offsets(&self, place: &KeyPlace) -> Result<Range<Offset>, Problem> {
+        let topic = TopicRef { name: place.topic.name.clone(), id: Some(place.topic.id) };
+        let described = self.client.query(DescribeTopic { topic, with_offsets: true }).await?;
+        let own = described.offsets.get(place.partition.0 as usize);
+        Ok(own.map_or(Offset::ZERO..Offset::ZERO, |own| own.log_start..own.high_watermark))
     }
 }
 
@@ -316,13 +349,13 @@ fn parameters(partitions: &[PartitionIndex]) -> String {
     format!("{}{more}", named.join(" and "))
 }
 
-fn found_elsewhere(place: &KeyPlace, found: &[PartitionIndex]) -> String {
+fn found_elsewhere(place: &KeyPlace, found: &[PartitionIndex], own_end: Offset) -> String {
     format!(
-        "the key has records outside of partition {}, to which appends by key go: read them with {}, append a tombstone \
-         there, and then append the current value by key; partitions were added, or a producer assigns keys in another way \
-         (librdkafka without partitioner=murmur2_random)",
-        place.partition,
-        parameters(found)
+        "the key has records outside of partition {own}, to which appends by key go: read them with {}, append a tombstone \
+         there with the header {MOVED_TO_HEADER}={own}:{own_end}, and then append the current value by key; partitions were \
+         added, or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)",
+        parameters(found),
+        own = place.partition
     )
 }
 

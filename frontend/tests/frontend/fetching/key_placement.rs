@@ -106,20 +106,41 @@ async fn a_key_that_returns_to_its_partition_does_not_skip_the_records_in_betwee
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_tombstone_in_another_partition_stops_reads_only_of_an_older_value() {
+async fn a_tombstone_in_another_partition_stops_reads_whatever_its_timestamp_until_the_key_is_moved() {
+    for frontend in [start().await, start_at_level_15().await] {
+        frontend.create_topic("t", 2).await;
+        let key = key_in(&[(0, 2)]);
+        append(&frontend, json!({"key": key, "value": "old", "timestamp": 2_000})).await;
+        append(&frontend, json!({"key": key, "value": null, "timestamp": 1_000, "partition": 1})).await;
+        let problem = frontend.get(&path(&key, "")).await.problem("conflict");
+        assert!(problem["detail"].as_str().unwrap().contains("carnax-moved-to=0:1,"), "{problem}");
+
+        let headers = json!([["carnax-moved-to", "0:1"]]);
+        append(&frontend, json!({"key": key, "value": null, "partition": 1, "headers": headers})).await;
+        assert_eq!(refusal(&frontend, &key, "").await, json!(["key_elsewhere", 1]));
+
+        // The stray value of another key ends what the metadata knows about the order.
+        append(&frontend, json!({"key": key, "value": "new", "timestamp": 500})).await;
+        append(&frontend, json!({"key": key_in(&[(1, 2)]), "value": "stray", "partition": 0})).await;
+        assert_eq!(values(&frontend, &key, "").await, ["old", "new"]);
+
+        append(&frontend, json!({"key": key, "value": null, "timestamp": 100, "partition": 1})).await;
+        assert_eq!(refusal(&frontend, &key, "").await, json!(["key_elsewhere", 1]));
+        frontend.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_key_is_read_in_a_partition_that_is_too_large_to_search() {
     let frontend = start().await;
     frontend.create_topic("t", 2).await;
-    let key = key_in(&[(0, 2), (1, 3), (0, 4)]);
-    append(&frontend, json!({"key": key, "value": "old", "timestamp": 1_000})).await;
-    alter(&frontend, json!({"partitions": 3})).await;
-    append(&frontend, json!({"key": key, "value": null, "timestamp": 2_000})).await;
-    alter(&frontend, json!({"partitions": 4})).await;
-    assert_eq!(refusal(&frontend, &key, "").await, json!(["key_elsewhere", 1]));
+    let key = key_in(&[(0, 2), (0, 4)]);
+    append_large(&frontend, &key_in(&[(0, 2), (2, 4)]), 0).await;
 
-    // The stray value of another key ends what the metadata knows about the order.
-    append(&frontend, json!({"key": key, "value": "new", "timestamp": 3_000})).await;
-    append(&frontend, json!({"key": key_in(&[(3, 4)]), "value": "stray", "partition": 2})).await;
-    assert_eq!(values(&frontend, &key, "").await, ["old", "new"]);
+    let headers = json!([["carnax-moved-to", format!("0:{LARGE_RECORDS}")]]);
+    append(&frontend, json!({"key": key, "value": null, "partition": 1, "headers": headers})).await;
+    append(&frontend, json!({"key": key, "value": "new"})).await;
+    assert_eq!(values(&frontend, &key, &format!("&offset={LARGE_RECORDS}")).await, ["new"]);
     frontend.stop().await;
 }
 

@@ -181,6 +181,16 @@ fn a_conditional_append_does_not_hide_a_stray_value_that_has_overtaken_it() {
     assert_eq!(model.locate(0).newest_from, Some(Offset(2)));
 }
 
+#[test]
+fn a_conditional_append_is_newer_than_the_records_that_a_growth_has_left_behind() {
+    let mut model = Model::new(FeatureLevel::V0_7, 2);
+    model.take(Step::Append { hash: 2, partition: None });
+    model.take(Step::Grow(2));
+
+    model.writer.accepted(expecting(model.topic, 2, 0, model.unit(2, 2)));
+    assert_eq!(model.locate(2).newest_from, Some(Offset::ZERO));
+}
+
 pub(crate) fn golden() -> (Entry, Cluster) {
     let mut model = Model::new(FeatureLevel::V0_7, 2);
     for partition in [Some(1), None] {

@@ -14,7 +14,7 @@ from carnax._error import CarnaxError
 from carnax._idempotency import with_new_key
 from carnax._job import job_id
 from carnax._key_backoff import KeyBackoff
-from carnax._key_elsewhere import OtherPartitions
+from carnax._key_elsewhere import Known, OtherPartitions, check_added
 from carnax._key_partition import KeyPartition
 from carnax._persist import persist
 from carnax._reader import POLL_SECONDS
@@ -39,6 +39,7 @@ class Attempt:
 
     records: EncodedRecords
     checked: Checked
+    elsewhere: Known
     idempotency_key: str
 
     def request(self) -> Request:
@@ -152,11 +153,14 @@ class AsyncKey:
                 await persist(transport, lambda: self._check_place(partition, since), follow)
                 checked_at = time.monotonic()
 
-    async def _check_place(self, known: KeyPartition, last: int | None) -> None:
+    async def _check_place(self, known: KeyPartition, last: int | None) -> Known:
         """Fails if the key has moved, or has a value elsewhere that may be newer than the record at `last`."""
+        return await self._others.check(await self._locate_again(known), last)
+
+    async def _locate_again(self, known: KeyPartition) -> KeyPartition:
         current = await KeyPartition.locate(self._transport, self._topic, self._key)
         check_same(known, current)
-        await self._others.check(current, last)
+        return current
 
     async def _locate(self) -> KeyPartition:
         """A read of a topic that was created again starts anew. One of a key that has moved would miss its history."""
@@ -189,18 +193,21 @@ class AsyncKey:
 
     async def _send_new(self, records: EncodedRecords, checked: Checked) -> AppendResult | int:
         # This follows the read of the own partition, so that no record there can hide a value elsewhere.
-        await self._check_place(checked.partition, checked.last)
-        return await with_new_key(self._transport, lambda key: self._send(Attempt(records, checked, key)))
+        elsewhere = await self._check_place(checked.partition, checked.last)
+        return await with_new_key(self._transport, lambda key: self._send(Attempt(records, checked, elsewhere, key)))
 
     async def _send(self, attempt: Attempt, is_repeat: bool = False) -> AppendResult | int:
         """Returns the end of the partition if that has moved. Then no copy of the request was stored, and none can be."""
         partition = attempt.checked.partition
+        may_be_stored = is_repeat
         try:
             response = await self._transport.send(attempt.request())
+            may_be_stored = True
+            await check_added(await self._locate_again(partition), attempt.elsewhere)
         except CarnaxError as error:
             if error.code == "condition_failed":
                 return int(error.facts["actual"])
-            error.side_effects |= is_repeat
+            error.side_effects |= may_be_stored
             if error.side_effects:
                 self._unresolved = attempt
             raise

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, SystemTime};
 
 use carnax::admin::{AlterTopic, EraseKeys};
 use carnax::error::{ErrorCode, SideEffects};
@@ -18,6 +19,7 @@ use crate::dev::{Dev, forward};
 use crate::server::{Received, Reply, Server, client, in_time};
 
 const FIRST: PartitionIndex = PartitionIndex(0);
+const SECOND: PartitionIndex = PartitionIndex(1);
 
 async fn topic(dev: &Dev) -> Topic {
     let topic = dev.client().topic("t");
@@ -188,6 +190,63 @@ async fn a_handle_fails_when_its_key_moves_or_its_topic_is_replaced() {
     admin.delete_topic("t").await.unwrap();
     topic.declare(1, &[]).await.unwrap();
     assert!(put(&staying, 2, None).await.unwrap_err().is(ErrorCode::TopicRecreated));
+}
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn an_append_fails_only_if_a_record_of_its_own_key_overtakes_it_elsewhere() {
+    let dev = Dev::start();
+    let topic = dev.client().topic("t");
+    in_time(topic.declare(2, &[])).await.unwrap();
+    let mut keys = (0..=u8::MAX).map(|byte| vec![byte]).filter(|key| partition_of(key, 2) == FIRST);
+    let overtaken = keys.next().unwrap();
+    let other = keys.next().unwrap();
+
+    let url = dev.url.clone();
+    let direct = topic.clone();
+    let stray = Record::new("0").with_key(overtaken.clone()).to_partition(SECOND);
+    let appends = Arc::new(AtomicU32::new(0));
+    let proxy = Server::start(move |request: Received| {
+        let url = url.clone();
+        let direct = direct.clone();
+        let stray = stray.clone();
+        let appends = Arc::clone(&appends);
+        async move {
+            if request.method == Method::POST && appends.fetch_add(1, Ordering::SeqCst) < 2 {
+                Box::pin(direct.append([stray])).await.unwrap();
+            }
+            forward(url, request).await
+        }
+    })
+    .await;
+
+    let proxied = client(&proxy).topic("t");
+    let error = put(&proxied.key(&overtaken), 1, None).await.unwrap_err();
+    assert!(error.is(ErrorCode::StaleRouting) && !error.retryable(), "{error:?}");
+    assert_eq!(error.side_effects(), SideEffects::Possible);
+    put(&proxied.key(&other), 1, None).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn a_tombstone_elsewhere_stops_a_key_whatever_its_timestamp_until_it_is_moved() {
+    let dev = Dev::start();
+    let topic = dev.client().topic("t");
+    in_time(topic.declare(2, &[])).await.unwrap();
+    let key = (0..=u8::MAX).map(|byte| vec![byte]).find(|key| partition_of(key, 2) == FIRST).unwrap();
+    let tombstone = Record::tombstone(key.clone()).to_partition(SECOND);
+    put(&topic.key(&key), 1, None).await.unwrap();
+
+    let early = tombstone.clone().with_time(SystemTime::UNIX_EPOCH + Duration::from_secs(1_500_000_000));
+    for record in [early, tombstone.with_header("carnax-moved-to", "0:1")] {
+        topic.append([record]).await.unwrap();
+        let error = in_time(topic.key(&key).latest()).await.unwrap_err();
+        assert!(error.to_string().contains("carnax-moved-to=0:1,"), "{error}");
+    }
+
+    // A conditional append is not known to be newer, so only the header orders it.
+    put(&topic.key(&key).in_partition(FIRST), 2, Some(Offset(0))).await.unwrap();
+    assert_eq!(numbers(&topic.key(&key)).await, [1, 2]);
 }
 
 #[tokio::test]

@@ -1,3 +1,4 @@
+import { encodeBase64 } from '../base64.js';
 import { CarnaxError } from '../error.js';
 import { type ApiRecord, decodeRecord, encodingOf, type StoredRecord, type ValueFormat } from '../record.js';
 import type { Transport } from '../transport.js';
@@ -156,6 +157,12 @@ export class KeyPartition<T> {
       return false;
     }
   }
+}
+
+export function keyBase64(key: unknown): string {
+  if (typeof key === 'string') return encodeBase64(new TextEncoder().encode(key));
+  if (key instanceof Uint8Array) return encodeBase64(key);
+  throw new TypeError('invalid key: expected a string or a Uint8Array');
 }
 
 function keyPath({ topic, format, keyBase64 }: KeyAddress, parameters: Record<string, string | number>): string {

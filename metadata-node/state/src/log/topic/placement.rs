@@ -30,7 +30,8 @@ impl Topic {
         strays.until = strays.until.min(partition.end);
         // A condition covers only this partition. If the record counted as the newest one, it would hide a stray value that
         // has arrived between the writer's read and its append.
-        if !is_conditional && strays.newer.is_none_or(|(appends, _)| appends != stray_appends) {
+        let may_be_overtaken = is_conditional && stray_appends > 0;
+        if !may_be_overtaken && strays.newer.is_none_or(|(appends, _)| appends != stray_appends) {
             strays.newer = Some((stray_appends, partition.end));
         }
     }
