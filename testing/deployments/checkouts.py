@@ -102,12 +102,25 @@ class Checkouts:
         if version == "old":
             arguments.append(f"--programs={tool}")
             environment["CARNAX_TERRAFORM_MIRROR"] = re.findall(r'path = "(.+)"', Path(environment["TF_CLI_CONFIG_FILE"]).read_text())[0]
+        return self.supervise(f"{version}: {command} {file}", arguments, path.parent, environment, fails, until)
+
+    def run_block(self, code: str, folder: str) -> str:
+        """Runs commands of the manual, with the programs of the folder `new`, and returns their output."""
+        environment = self.cloud.environment()
+        environment["PATH"] = f"{self.folder / 'new'}:{environment['PATH']}"
+        shell = ["bash", "-e", "-o", "pipefail", "-c", code]
+        return self.supervise(code.partition("\n")[0], shell, self.folder / folder, environment, False, lambda _: None)
+
+    def supervise(
+        self, title: str, arguments: list[str], folder: Path, environment: dict[str, str], fails: bool, until: Callable[[str], int | None]
+    ) -> str:
+        """Starts and stops the nodes of instances while the command runs."""
         log = self.folder / f"{len(list(self.folder.glob('*.log'))):02}.log"
-        print(f"  {version}: {command} {file} ({log.name})", flush=True)
+        print(f"  {title} ({log.name})", flush=True)
 
         deadline, sent = time.monotonic() + RUN_SECONDS, None
         with log.open("w") as out:
-            process = subprocess.Popen(arguments, cwd=path.parent, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, process_group=0)
+            process = subprocess.Popen(arguments, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, process_group=0)
         try:
             while process.poll() is None:
                 assert time.monotonic() < deadline, f"no result after {RUN_SECONDS} s"

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from packages import SDK
 
+from harness.page import block
 from main import Scenario, main
 
 
@@ -63,7 +64,9 @@ class Trials(Scenario):
         self.cloud["sqs"].create_queue(QueueName="carnax-trial-of-the-user")
 
         before = self.inventory()
-        output = self.run(f"trial --report=report.md {options}", "user/none", fails=fails, until=until)
+        # `run` adds the program and the target.
+        command = block("docs/operate/trial.md#A trial on AWS", {"carnax-deploy trial aws": "trial", "eu-central-1": "us-east-1"}).strip()
+        output = self.run(f"{command} --report=report.md {options}", "user/none", fails=fails, until=until)
         report = (folder / "report.md").read_text()
         assert self.inventory() == before, self.inventory() ^ before
         assert [file.name for file in folder.iterdir()] == ["report.md"] and "| down | passed |" in report, report

@@ -1,12 +1,15 @@
 """What a login yields: the explanation of a token, groups with the names of another provider, and the schemas that it may read."""
 
 import json
+import os
 import pathlib
 import subprocess
 from typing import Any
 
 from callers import Caller, with_jwt, with_token
+from harness import terminal
 from harness.network import Loopback
+from harness.page import block
 from harness.providers import Issuer, Json, Key, configure
 from harness.servers import TOKEN, Cluster
 from harness.waiting import wait_for
@@ -62,6 +65,11 @@ class Claims:
         result = self.command(token)
         expected = ["User:explained", "Group:x", "only denies  Group:k8s:admins"]
         assert result.returncode == 0 and all(text in result.stdout for text in expected), result
+        file.write_text(token)
+        variables = {"PATH": f"{self.cluster.programs}:{os.environ['PATH']}", "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}"}
+        code = block("docs/security/identity.md#Why a token is refused")
+        assert terminal.run_block(code, self.cluster.folder, variables | {"CARNAX_TOKEN": TOKEN}) == result.stdout
+
         created = self.frontend.call("POST", "/v1/tokens", {"grants": [{"operations": ["describe"], "cluster": True}]})["token"]
         file.write_text(f"Bearer {created}\n")
         identity = json.loads(self.command("ignored input", "--file", str(file), "--output", "json").stdout)["identity"]

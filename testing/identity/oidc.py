@@ -13,10 +13,12 @@ import confluent_kafka
 
 from browser import Browser, chromium
 from callers import with_jwt
+from harness import terminal
 from harness.network import Loopback
+from harness.page import block
 from harness.process import Process
 from harness.providers import configure
-from harness.servers import Cluster
+from harness.servers import TOKEN, Cluster
 from harness.waiting import wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -40,7 +42,12 @@ class SingleSignOn:
         cluster.start(store_options=cluster.folder_store())
         for topic in ["pay.orders", "pay.librdkafka", "pay.java-3.9", "pay.java-4.3", "salaries"]:
             cluster.carnax("topic", "create", topic, "--partitions", "1")
-        cluster.carnax("acl", "add", "Group:payments", "read,write:topic/pay.*", "group:group/pay.*")
+        # For commands of the manual. The folder gets a program that opens the browser.
+        self.path = f"{cluster.folder}:{cluster.programs}:{os.environ['PATH']}"
+        grant, self.login = block("docs/security/identity.md#Sign in people", {"carnax login": "carnax login --port 0"}).split("\n", 1)
+        administrator = {"PATH": self.path, "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}", "CARNAX_TOKEN": TOKEN}
+        terminal.run_block(grant, cluster.folder, administrator)
+        cluster.carnax("acl", "add", "Group:payments", "group:group/pay.*")
 
     def start(self, program: str, *arguments: str, with_pipes: bool = False) -> Process:
         process = Process(f"client-{len(self.cluster.clients)}", pathlib.Path(program), self.cluster.folder)
@@ -145,6 +152,19 @@ class SingleSignOn:
         self.carnax("logout").wait()
         self.printed(self.carnax("whoami"), "(carnax login)")
 
+    def manual(self, browser: Browser) -> None:
+        """`carnax login` opens the browser by itself."""
+        opened = self.cluster.folder / "opened"
+        opener = self.cluster.folder / "xdg-open"
+        opener.write_text(f'#!/bin/sh\necho "$1" >{opened}\n')
+        opener.chmod(0o755)
+
+        shell = self.start("env", f"PATH={self.path}", "bash", "-e", "-c", self.login)
+        browser.open(wait_for("the start of the browser", opened.read_text).strip())
+        self.consent(browser)
+        shell.wait()
+        assert all(text in shell.log.read_text() for text in ["User:analyst", "Group:payments", "Write on Topic pay.*"]), shell.failure()
+
 
 def run(programs: pathlib.Path, short: bool) -> None:
     if short and not (TOOLS.exists() and shutil.which("chromedriver")):
@@ -158,5 +178,6 @@ def run(programs: pathlib.Path, short: bool) -> None:
             sign_on.sign_in(browser)
             sign_on.command_line(browser)
             sign_on.renewal(browser)
+            sign_on.manual(browser)
         if not short:
             sign_on.kafka_clients()

@@ -9,7 +9,8 @@ import images
 import machine
 import scenarios
 import standby
-from manual import ROOT, VERSION
+from harness.page import ROOT
+from manual import VERSION
 from shell import attempt, run
 
 SCENARIOS = {each.__name__: each for each in (scenarios.chart, scenarios.upgrade, scenarios.identity, scenarios.manifests, standby.standby)}

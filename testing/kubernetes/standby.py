@@ -4,9 +4,10 @@ import json
 import os
 import pathlib
 
+from harness.page import block
 from harness.waiting import wait_for
 from load import PARTITIONS, Load
-from manual import block
+from manual import preamble
 from scenarios import BUCKET, VALUES, install, voters
 from shell import attempt, run
 
@@ -25,14 +26,14 @@ def standby() -> None:
     load.check()
     promote(WEST, load)
 
-    way_back = block("Standby", skip=2).replace("s3://carnax-west/prod", WEST_BUCKET).replace("us-west-2", "us-east-1")
+    way_back = block("docs/operate/kubernetes.md#Standby#3", {"s3://carnax-west/prod": WEST_BUCKET, "us-west-2": "us-east-1"})
     run_in(EAST, f"kubectl create secret generic primary-store {STORE_KEYS}\n{way_back}")
     promote(EAST, load)
     load.stop()
 
 
 def run_in(namespace: str, script: str) -> str:
-    return run((block("Kubernetes") + script).replace("namespace carnax", f"namespace {namespace}"))
+    return run((preamble() + script).replace("namespace carnax", f"namespace {namespace}"))
 
 
 def install_follower() -> None:
@@ -48,14 +49,14 @@ def install_follower() -> None:
         kubectl create secret generic primary-store {STORE_KEYS}
         kubectl create secret generic shared-token --from-literal=token="$CARNAX_TOKEN"
     """
-    run_in(WEST, block("Install").replace("helm install", f"{secrets}helm install"))
+    run_in(WEST, block("docs/operate/kubernetes.md#Install", {"helm install": f"{secrets}helm install"}))
     run(r"kubectl get configmap carnax-ca -o jsonpath='{.data.ca\.crt}' >>ca.pem")
 
 
 def promote(namespace: str, load: Load) -> None:
     run_in(namespace, "kubectl rollout status deployment/standby --timeout 5m")
-    wait_for("the first copy", lambda: attempt(f"sleep 2; {block('Standby')}").returncode == 0)
-    run_in(namespace, block("Standby", skip=1))
+    wait_for("the first copy", lambda: attempt("sleep 2; " + block("docs/operate/kubernetes.md#Standby")).returncode == 0)
+    run_in(namespace, block("docs/operate/kubernetes.md#Standby#2"))
     print(pathlib.Path("promotion-report.txt").read_text())
 
     os.environ["CARNAX_ENDPOINT"] = f"https://carnax.{namespace}.svc:8080"

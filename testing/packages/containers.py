@@ -14,6 +14,7 @@ from pathlib import Path
 
 import duckdb
 
+from harness.page import block
 from harness.waiting import wait_for
 
 RELEASE, TOOLS = map(Path, sys.argv[1:3])
@@ -64,7 +65,7 @@ def check_installation(debian: str) -> None:
 
 def check_image(debian: str) -> None:
     base_image(debian)
-    build, start = manual("Containers", "sh").replace("docker ", "podman ").splitlines()
+    build, start = block("docs/operate/deployment.md#Containers", {"docker ": "podman "}).splitlines()
     start = start.replace(" run ", " run --detach --name dev ")
     run(build.replace(" build ", f" build --build-arg DEBIAN={debian} "))
     run("podman run --rm carnax:local demo")
@@ -97,7 +98,7 @@ def check_compose() -> None:
     threading.Thread(target=run_health_checks, daemon=True).start()
 
     try:
-        run(manual("Compose", "sh").replace("docker compose", "docker-compose"))
+        run(block("docs/operate/deployment.md#Compose", {"docker compose": "docker-compose"}))
         check_table(copies=1)
         run(f"{COMPOSE} down && {COMPOSE} up --wait && kcat -P -b 127.0.0.1:9091 -t flights -l {FLIGHTS}")
         check_table(copies=2)
@@ -113,7 +114,7 @@ def check_table(copies: int) -> None:
             package = importlib.resources.files(f"duckdb_extension_{name}")
             database.load_extension(f"{package}/extensions/v{duckdb.__version__}/{name}.duckdb_extension")
         expected = database.execute(f"SELECT origin, {copies} * count(*) FROM '{FLIGHTS}' GROUP BY origin").fetchall()
-        actual = database.execute(manual("Compose", "sql")).fetchall()
+        actual = database.execute(block("docs/operate/deployment.md#Compose", language="sql")).fetchall()
     assert sorted(actual) == sorted(expected), actual
 
 
@@ -132,13 +133,6 @@ def base_image(debian: str) -> str:
             podman import --change 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin' --change 'ENV AWS_EC2_METADATA_DISABLED=true' - {name}
     """)
     return name
-
-
-def manual(heading: str, language: str) -> str:
-    """Returns the first code block after a heading."""
-    found = re.search(rf"^#+ {heading}\n.*?^```{language}\n(.*?)^```", Path("docs/operate/deployment.md").read_text(), re.MULTILINE | re.DOTALL)
-    assert found, heading
-    return found[1]
 
 
 def wait_until_ready() -> None:

@@ -4,8 +4,8 @@
     testing/packages/machines.sh target/dist/carnax_*.deb
 
 The machines are containers of systemd-nspawn in their own network namespaces, on a bridge that nothing else is connected to. The test
-follows the steps in docs/operate/deployment.md. It needs root, and the programs debootstrap, ip, openssl, systemd-nspawn and weed
-(SeaweedFS), which must not be installed below /tmp.
+runs the commands of docs/operate/deployment.md, with nsenter in place of SSH. It needs root, and the programs debootstrap, ip, openssl,
+systemd-nspawn and weed (SeaweedFS), which must not be installed below /tmp.
 """
 
 import argparse
@@ -19,6 +19,9 @@ import subprocess
 import tempfile
 import time
 
+from harness import terminal
+from harness.page import block
+
 NODES = ["node-1", "node-2", "node-3"]
 FRONTENDS = ["frontend-1", "frontend-2"]
 # The last two are the S3 server and the machine of the user.
@@ -28,6 +31,17 @@ RECORDS = 20_000
 RECORDS_PER_SECOND = 1_000
 WAIT_SECONDS = 90
 S3_KEYS = {"accessKey": "dev", "secretKey": "devsecret"}
+S3_ENDPOINT = "http://s3:8333"
+INSTALL_SECONDS = 600
+# The variables `first_HOST` have the first process of each machine.
+WITHOUT_SSH = """
+carnax-configure-cluster() { usr/bin/carnax-configure-cluster "$@"; }
+scp() { local to=${*: -1}; to=${to#root@}; cp "${@:1:$#-1}" "../${to%:}/disk/root/"; }
+ssh() {
+  local first=first_${1#root@}; first=${first//-/_}
+  nsenter --all --target "${!first}" env -i PATH=/usr/sbin:/usr/bin sh -c "cd /root && ${*:2}"
+}
+"""
 
 
 def run(*command, **options):
@@ -74,14 +88,14 @@ class Network:
 
 
 class Machine:
-    """A disk that starts as a copy of the installed system, and a container that boots from it."""
+    """A disk that starts as a copy of a system, and a container that boots from it."""
 
-    def __init__(self, name, network, folder, cleanup):
+    def __init__(self, name, system, network, folder, cleanup):
         self.name, self.network, self.folder, self.container = name, network, folder, None
         self.disk, changes, scratch = [folder / name / part for part in ["disk", "changes", "scratch"]]
         for part in [self.disk, changes, scratch]:
             part.mkdir(parents=True)
-        layers = f"lowerdir={folder}/system,upperdir={changes},workdir={scratch}"
+        layers = f"lowerdir={folder}/{system},upperdir={changes},workdir={scratch}"
         run("mount", "-t", "overlay", "overlay", "-o", layers, self.disk)
         cleanup.callback(run, "umount", self.disk)
         cleanup.callback(self.power_off)
@@ -126,13 +140,10 @@ class Cluster:
         self.folder, self.network = folder, Network(cleanup)
         install(package, folder)
         self.start_object_store(cleanup)
-        self.configure()
-        self.machines = {name: Machine(name, self.network, folder, cleanup) for name in [*NODES, *FRONTENDS]}
-        for name, machine in self.machines.items():
+        self.machines = {name: Machine(name, "clean", self.network, folder, cleanup) for name in [*NODES, *FRONTENDS]}
+        for machine in self.machines.values():
             machine.boot()
-            service = "carnax-metadata-node" if name in NODES else "carnax-frontend"
-            machine.run("sh", "-c", f"install -o root -g carnax -m 0640 /prod/{name}/* /etc/carnax/")
-            machine.run("systemctl", "enable", "--quiet", "--now", service)
+        self.set_up()
 
     def start_object_store(self, cleanup):
         data, settings, address = self.folder / "s3", self.folder / "s3.json", HOSTS["s3"]
@@ -156,12 +167,11 @@ class Cluster:
 
         wait_for("bucket", create_bucket)
 
-    def configure(self):
-        """Writes the settings as described in the docs, into a folder that all machines have."""
-        store = {"CARNAX_OBJECT_STORE": "s3://carnax/prod", "CARNAX_S3_PATH_STYLE": "true", "AWS_ENDPOINT_URL_S3": "http://s3:8333"}
-        keys = {"AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": S3_KEYS["accessKey"], "AWS_SECRET_ACCESS_KEY": S3_KEYS["secretKey"]}
-        program = self.folder / "system/usr/bin/carnax-configure-cluster"
-        run(program, self.folder / "system/prod", ",".join(NODES), ",".join(FRONTENDS), env={**os.environ, **store, **keys})
+    def set_up(self):
+        """Runs the commands of the manual in the root folder of the user's system."""
+        code = block("docs/operate/deployment.md#Your own machines", {"https://s3.example.com": S3_ENDPOINT})
+        processes = {f"first_{name.replace('-', '_')}": machine.children()[0] for name, machine in self.machines.items()}
+        terminal.run_block(WITHOUT_SSH + code, self.folder / "system", {"PATH": os.environ["PATH"], **processes}, INSTALL_SECONDS)
 
     def carnax(self, *arguments):
         """A command of the user."""
@@ -188,26 +198,27 @@ class Cluster:
 
 
 def install(package, folder):
-    """Installs the package on a clean Debian system, and checks its units."""
-    base, system = folder.parent / "debian", folder / "system"
+    """Makes a clean Debian system, and a copy with the package for the user. Also checks the units."""
+    base, clean, system = folder.parent / "debian", folder / "clean", folder / "system"
     if not base.exists():
         mirror = os.environ.get("DEBIAN_MIRROR", "http://deb.debian.org/debian")
         new = base.with_name("debian.new")
         shutil.rmtree(new, ignore_errors=True)
         run("debootstrap", "--variant=minbase", f"--include={DEBIAN_PACKAGES}", "bookworm", new, mirror, stdout=subprocess.DEVNULL)
         new.rename(base)
-    run("cp", "--archive", base, system)
-    with open(system / "etc/hosts", "a") as hosts:
+    run("cp", "--archive", base, clean)
+    with open(clean / "etc/hosts", "a") as hosts:
         hosts.writelines(f"{address} {name}\n" for name, address in HOSTS.items())
-    shutil.copy(package, system / "carnax.deb")
-    run("chroot", system, "dpkg", "--install", "/carnax.deb")
+    run("cp", "--archive", clean, system)
+    shutil.copy(package, system)
+    run("chroot", system, "dpkg", "--install", f"/{package.name}")
     units = [f"/usr/lib/systemd/system/carnax-{server}.service" for server in ["metadata-node", "frontend", "standby"]]
     run("chroot", system, "systemd-analyze", "verify", *units)
 
 
 def use_packaged_settings(cluster, cleanup):
     """Without any configuration, the package has a server for this machine."""
-    machine = Machine("client", cluster.network, cluster.folder, cleanup)
+    machine = Machine("client", "system", cluster.network, cluster.folder, cleanup)
     machine.boot()
     machine.run("systemctl", "start", "carnax-metadata-node", "carnax-frontend")
     wait_for("server on one machine", lambda: "append and fetch: a record was stored" in machine.ask("carnax", "doctor"))
@@ -250,6 +261,18 @@ def pause_frontend(machine):
     wait_for("restart of a paused frontend", lambda: machine.ask("systemctl", "show", "--value", "--property=NRestarts", "carnax-frontend") == "1")
 
 
+def start_standby(machine):
+    """The follower copies the cluster to another prefix of the bucket."""
+    stores = {"CARNAX_OBJECT_STORE": "s3://carnax/standby", "CARNAX_PRIMARY": "s3://carnax/prod", "CARNAX_S3_PATH_STYLE": "true"}
+    keys = {"AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": S3_KEYS["accessKey"], "AWS_SECRET_ACCESS_KEY": S3_KEYS["secretKey"]}
+    with open(machine.disk / "etc/carnax/standby.env", "a") as settings:
+        settings.writelines(f"{name}={value}\n" for name, value in {**stores, **keys, "AWS_ENDPOINT_URL_S3": S3_ENDPOINT}.items())
+
+    start, status = block("docs/operate/deployment.md#Standby follower").splitlines()
+    machine.run("sh", "-c", start)
+    wait_for("first copy of the standby", lambda: "everything up to" in machine.ask("sh", "-c", status))
+
+
 def remove_package(machine):
     """The servers stop, and the data stays."""
     machine.run("dpkg", "--purge", "carnax")
@@ -274,6 +297,7 @@ def main():
             run(*cluster.carnax("doctor"))
             stop_servers_under_load(cluster)
             pause_frontend(cluster.machines["frontend-1"])
+            start_standby(cluster.machines["frontend-2"])
             remove_package(cluster.machines["node-3"])
         except BaseException:
             cluster.save_journals()

@@ -62,6 +62,18 @@ def need_clients(*parts: str) -> None:
             leave_out(f"the installation of the part {part} has failed")
 
 
+def path_with_aws() -> str:
+    """Installs version 2 of the AWS command line once. Returns a setting of PATH that has it, but not its Python."""
+    folder = TARGET / "aws-cli"
+    link = folder / "alone/aws"
+    need_programs("micromamba")
+    if not link.exists():
+        run("micromamba", "create", "--quiet", "--yes", "--prefix", folder, "--override-channels", "--channel", "conda-forge", "awscli=2")
+        link.parent.mkdir(exist_ok=True)
+        link.symlink_to(folder / "bin/aws")
+    return f"PATH={link.parent}:{PATH}"
+
+
 def need_namespaces() -> None:
     if subprocess.call(["unshare", "--net", "sh", "-c", "ip link add test type bridge && nft add table ip test"]) != 0:
         leave_out("it needs root, ip and nft")

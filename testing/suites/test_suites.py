@@ -8,7 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from commands import PROGRAMS, RELEASES, ROOT, TARGET, leave_out, need_clients, need_modules, need_namespaces, need_programs, released_servers, run
+from commands import (
+    PROGRAMS,
+    RELEASES,
+    ROOT,
+    TARGET,
+    leave_out,
+    need_clients,
+    need_modules,
+    need_namespaces,
+    need_programs,
+    path_with_aws,
+    released_servers,
+    run,
+)
 
 VERSIONS = list(RELEASES)
 KAFKA_CLIENTS = ["aiokafka", "confluent_kafka", "kafka"]
@@ -224,14 +237,34 @@ def test_readme() -> None:
 
 
 def test_tasks() -> None:
-    """Runs the commands of the task pages on `carnax dev`, and compares their output."""
+    """Runs the commands of the task pages on `carnax dev`, and compares their output. Checks that a test reads the commands of every page."""
+    run("testing/tutorials/unread.py")
     need_programs("curl", "jq", "kcat", "openssl")
     run("testing/tutorials/tasks.py", PROGRAMS)
 
 
-@cases("first-cluster undo copy", long=["backup", "replacement", "mirror", "move", "planned", "forced"])
+@cases("settings permissions jobs columns imports bucket", long=["wake-ups ingest function", "typescript"])
+def test_fragments(case: str) -> None:
+    """Runs the commands of the manual that need preparation, such as a job or a bucket; with --long, also those for SQS and npm."""
+    need_modules("botocore", "moto")
+    need_programs("curl", "npm")
+    run("testing/tutorials/fragments.py", PROGRAMS, *case.split())
+
+
+@pytest.mark.long
+def test_aws_commands() -> None:
+    """Runs the commands of the pages on Glue and on signing, with the AWS command line. It needs --long."""
+    need_modules("botocore", "moto")
+    need_programs("curl")
+    path = path_with_aws()
+    run("env", path, "python3", "testing/tutorials/fragments.py", PROGRAMS, "glue")
+    run("env", path, "python3", "testing/sdks/signing_page.py", PROGRAMS)
+
+
+@cases("first-cluster undo copy", long=["backup", "replacement", "five-nodes", "production", "mirror", "move", "planned", "forced"])
 def test_procedures(case: str) -> None:
-    """Follows the pages on a first cluster, undoing a mistake and copying; with --long, also on restores, nodes, moves and fail-overs."""
+    """Follows the pages on a first cluster, undoing a mistake and copying; with --long, also restores, nodes, the checklist and moves."""
+    need_programs("openssl")
     run("testing/tutorials/procedures.py", PROGRAMS, *case.split())
 
 
@@ -382,6 +415,7 @@ def test_packages(tmp_path: Path) -> None:
     release = tmp_path / "release"
     run("env", f"PROGRAMS={PROGRAMS}", "COMPRESSION=fast", "infra/package/release.sh", release)
     run("testing/packages/run.sh", release)
+    run("testing/tutorials/fragments.py", release, "archive")
     run("testing/packages/containers.sh", release)
     run("tar", "-xzf", *release.glob("*.tar.gz"), "-C", tmp_path)
     [archive] = tmp_path.glob("carnax-*")
@@ -391,9 +425,9 @@ def test_packages(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@cases("checkouts", "repairs", "trials")
+@cases("checkouts", "repairs", "trials", "by-hand")
 def test_deployments(case: str) -> None:
-    """Runs `carnax-deploy` for AWS on LocalStack: several checkouts, upgrades, broken links and nodes, and trials. It needs --long."""
+    """Runs `carnax-deploy` for AWS on LocalStack: several checkouts, upgrades, broken links and nodes, trials, and Terraform. It needs --long."""
     need_modules("botocore")
     # With micromamba, .ci/install.sh makes the mirror of both providers.
     need_programs("jq", "micromamba", "strip", "terraform")
@@ -401,6 +435,7 @@ def test_deployments(case: str) -> None:
         "checkouts": ("testing/deployments/main.py", "0.5"),
         "repairs": ("testing/deployments/repairs.py", "0.6"),
         "trials": ("testing/deployments/trials.py", None),
+        "by-hand": ("testing/deployments/by_hand.py", None),
     }[case]
     old_servers = [released_servers(version)] if version else []
     run("env", "PYTHONPATH=testing:infra/deploy", "python3", script, *old_servers, PROGRAMS, seconds=7200)

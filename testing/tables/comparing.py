@@ -69,15 +69,21 @@ def comparisons(deployment: Deployment) -> str:
 @contextlib.contextmanager
 def running(deployment: Deployment) -> Iterator[Source]:
     host = deployment.cluster.store.address
-    address = f"host={host} port={POSTGRES_PORT} user=postgres dbname=postgres"
-    with postgres(host, deployment.cluster.folder / "compared-postgres.log"), psycopg.connect(address, autocommit=True) as database:
+    address = f"host={host} port={POSTGRES_PORT} user=postgres dbname=shop"
+    with postgres(host, deployment.cluster.folder / "compared-postgres.log"), create_database(address) as database:
         for setting in ["extra_float_digits = 0", "DateStyle = 'SQL, DMY'", "TimeZone = 'Asia/Kolkata'"]:
-            database.execute(f"ALTER DATABASE postgres SET {setting}")
+            database.execute(f"ALTER DATABASE shop SET {setting}")
         engine = DuckDB(deployment.access)
         engine.load("postgres_scanner")
         with engine.connection:
             engine.connection.execute(f"ATTACH '{address}' AS source (TYPE postgres, READ_ONLY)")
             yield Source(deployment, database, engine)
+
+
+def create_database(address: str) -> psycopg.Connection[Any]:
+    with psycopg.connect(address, dbname="postgres", autocommit=True) as server:
+        server.execute("CREATE DATABASE shop")
+    return psycopg.connect(address, autocommit=True)
 
 
 def floats(source: Source, topic: str) -> None:

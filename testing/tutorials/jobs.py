@@ -9,10 +9,10 @@ from typing import Any
 
 import cargo
 from harness.network import Loopback
+from harness.page import File, parse
 from harness.process import Process
 from harness.servers import TOKEN, Cluster
 from harness.waiting import wait_for
-from page import File, parse
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PYTHON = ["env", f"PYTHONPATH={ROOT / 'sdk/python/src'}", sys.executable]

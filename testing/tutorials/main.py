@@ -1,7 +1,7 @@
 """Follows tutorials as a reader would: `main.py FOLDER_OF_CARNAX docs/tutorials/*.md [--run-rust]`.
 
 Each one runs in an empty folder, which is kept after a failure. Only its ports are replaced, by free ones, and Cargo by cargo.py.
-page.py describes the steps. Without the option, a block ends after its Rust program is built, because deploying that takes long.
+harness/page.py describes the steps. Without the option, a block ends after its Rust program is built, because deploying that takes long.
 The argument "README.md#Try it" follows only the section with that heading.
 """
 
@@ -20,12 +20,12 @@ import urllib.request
 import cargo
 import deployment
 import function_url
-import terminal
+from harness import terminal
 from harness.browser import Browser
+from harness.page import Command, File, Server, View, matches, parse, read
 from harness.process import Process
+from harness.terminal import STEP_SECONDS
 from harness.waiting import wait_for
-from page import Command, File, Server, View, matches, parse, read
-from terminal import STEP_SECONDS
 
 HTTP, KAFKA, WEB, DRIVER, LOCALSTACK = "8080", "9092", "8000", "9515", "4566"
 # Some ports stay unused for minutes, so they are below those that the system assigns to other programs.
@@ -94,6 +94,9 @@ class Reader:
     def run(self, step: Command) -> None:
         seconds = DEPLOY_SECONDS if step.command.startswith("carnax-deploy") else STEP_SECONDS
         terminal.run(step, self.folder, self.environment, seconds)
+
+    def run_block(self, code: str) -> str:
+        return terminal.run_block(code, self.folder, self.environment)
 
     def with_ports(self, page: str) -> str:
         return re.sub(rf"\b({HTTP}|{KAFKA}|{WEB}|{LOCALSTACK})\b", lambda port: str(self.ports[port[0]]), page)

@@ -7,7 +7,7 @@ between them says, such as stopping the nodes, and then checks that its record h
 import datetime
 import os
 import pathlib
-import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -15,14 +15,13 @@ import sys
 import tempfile
 from collections.abc import Callable
 
-import terminal
+from harness import terminal
 from harness.network import Loopback
+from harness.page import ROOT, Command, block, parse_task, read
 from harness.process import Process
 from harness.servers import NODE_PORT, Cluster
 from harness.waiting import DEADLINE_SECONDS, wait_for
-from page import Command, parse_task, read
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 RECORD = "2 shirts"
 # A restore waits for half a minute by itself.
 COMMAND_SECONDS = 180
@@ -34,7 +33,7 @@ class Operator:
 
     def __init__(self, cluster: Cluster, page: str, names: dict[str, str]) -> None:
         self.cluster = cluster
-        self.environment = cluster.settings | {"PATH": f"{cluster.programs}:{PATH}", "CARNAX_ENDPOINT": endpoint(cluster)}
+        self.environment = variables(cluster)
 
         first = cluster.nodes[0]
         places = {
@@ -69,7 +68,11 @@ class Operator:
 
 
 def manual(name: str) -> str:
-    return read(f"{ROOT}/docs/{name}")
+    return read(f"{ROOT}/{name}")
+
+
+def variables(cluster: Cluster) -> dict[str, str]:
+    return cluster.settings | {"PATH": f"{cluster.programs}:{PATH}", "CARNAX_ENDPOINT": endpoint(cluster)}
 
 
 def endpoint(cluster: Cluster) -> str:
@@ -102,7 +105,7 @@ def check_record(cluster: Cluster) -> None:
 
 def follow_backup(cluster: Cluster) -> None:
     start_with_record(cluster, "carnax/prod")
-    operator = Operator(cluster, manual("operate/backup.md"), {})
+    operator = Operator(cluster, manual("docs/operate/backup.md"), {})
     operator.run_before("carnax-metadata-node restore --object-store")
 
     for node in cluster.nodes:
@@ -132,7 +135,7 @@ def follow_undo(cluster: Cluster) -> None:
             "http://prod:8080": endpoint(cluster),
         }
         store = bucket(cluster, "carnax/copy")
-        operator = Operator(cluster, manual("operate/undo.md#Restoring into another place"), names)
+        operator = Operator(cluster, manual("docs/operate/undo.md#Restoring into another place"), names)
         operator.run_before("carnax --endpoint")
 
         copy.start(store_options=store)
@@ -147,20 +150,67 @@ def follow_copy(cluster: Cluster) -> None:
     with new_cluster(cluster.programs, nodes=1) as new:
         new.start(store_options=new.folder_store())
         names = {"http://old:8080": endpoint(cluster), "http://new:8080": endpoint(new)}
-        Operator(cluster, manual("moving/copy-command.md"), names).run_rest()
+        Operator(cluster, manual("docs/moving/copy-command.md"), names).run_rest()
         check_record(new)
+
+
+def start_nodes(cluster: Cluster, names: list[str], in_bootstrap: bool) -> list[str]:
+    """Returns their addresses when they have joined as learners."""
+    nodes = [cluster.add_server(name, "carnax-metadata-node") for name in names]
+    addresses = [f"{node.address}:{NODE_PORT}" for node in nodes]
+    for node, address in zip(nodes, addresses, strict=True):
+        node.arguments = ["--node-listen", address, "--http-listen", node.http_address, "--dir", str(cluster.folder / node.name)]
+        node.arguments += ["--bootstrap", ",".join([cluster.metadata, *addresses]) if in_bootstrap else cluster.metadata]
+        node.start()
+
+    wait_for("the new nodes in the status", lambda: all(roles(cluster).get(address) == "learner" for address in addresses))
+    return addresses
+
+
+def roles(cluster: Cluster) -> dict[str, str]:
+    return {node["address"]: node["role"] for node in cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["nodes"]}
+
+
+def follow_five_nodes(cluster: Cluster) -> None:
+    start_with_record(cluster, "carnax/prod")
+    fourth, fifth = start_nodes(cluster, ["node-4", "node-5"], in_bootstrap=True)
+    code = block("docs/operate/deployment.md#Five metadata nodes", {"node-4:7001": fourth, "node-5:7001": fifth})
+    terminal.run_block(code, cluster.folder, variables(cluster))
+    assert list(roles(cluster).values()) == ["voter"] * 5, roles(cluster)
+
+    for node in cluster.nodes[:2]:
+        node.kill()
+    check_record(cluster)
+
+
+def follow_production(cluster: Cluster) -> None:
+    """The nodes start as on the page about tokens. The cluster then passes the checklist."""
+    create, start = block("docs/security/tokens.md#Access tokens").splitlines()
+    frontend = cluster.frontends[0]
+    authority = cluster.require_tls()
+    cluster.settings |= cluster.start_store([])
+    environment = variables(cluster)
+    terminal.run_block(create, cluster.folder, environment)
+    token = cluster.folder / "admin-token"
+    assert token.stat().st_mode & 0o077 == 0
+
+    for node in cluster.nodes:
+        cluster.clients.append(terminal.start_block(node.name, start.replace("…", shlex.join(node.arguments)), cluster.folder, environment))
+    frontend.settings |= cluster.settings | {"CARNAX_ACCESS": "tokens"}
+    frontend.start()
+
+    environment |= {"CARNAX_ENDPOINT": f"https://{frontend.http_address}", "CARNAX_CA_FILE": str(authority), "CARNAX_TOKEN_FILE": str(token)}
+    terminal.run_block("until carnax cluster status --check; do sleep 1; done", cluster.folder, environment)
+    code = block("docs/operate/checklist.md#Production checklist", {"s3://bucket/prefix": cluster.settings["CARNAX_OBJECT_STORE"]})
+    output = terminal.run_block(code, cluster.folder, environment)
+    assert "ok    administrators: " in output and "ok    object store of the frontends: " in output, output
 
 
 def follow_replacement(cluster: Cluster) -> None:
     start_with_record(cluster, "carnax/prod")
-    new = cluster.add_server("node-4", "carnax-metadata-node")
-    address = f"{new.address}:{NODE_PORT}"
-    new.arguments = ["--node-listen", address, "--http-listen", new.http_address, "--dir", str(cluster.folder / new.name)]
-    new.arguments += ["--bootstrap", cluster.metadata]
-    new.start()
-    wait_for("the new node in the status", lambda: address in cluster.carnax("cluster", "status"))
+    (address,) = start_nodes(cluster, ["node-4"], in_bootstrap=False)
 
-    Operator(cluster, manual("operate/deployment.md#Replacing and adding metadata nodes"), {"node-4:7001": address}).run_rest()
+    Operator(cluster, manual("docs/operate/deployment.md#Replacing and adding metadata nodes"), {"node-4:7001": address}).run_rest()
     nodes = cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["nodes"]
     assert len(nodes) == 3 and address in str(nodes), nodes
     check_record(cluster)
@@ -178,14 +228,14 @@ def follow_mirror(old: Cluster) -> None:
         new.frontends[0].arguments += ["--mirror-sources", str(sources)]
         new.start(store_options=new.folder_store())
 
-        Operator(new, manual("moving/from-kafka.md"), {}).run_rest()
+        Operator(new, manual("docs/moving/from-kafka.md"), {}).run_rest()
         check_record(new)
 
 
 def follow_move(cluster: Cluster) -> None:
     start_with_record(cluster, "old/prod")
     store = bucket(cluster, "new/prod")
-    operator = Operator(cluster, manual("moving/another-bucket.md"), {})
+    operator = Operator(cluster, manual("docs/moving/another-bucket.md"), {})
     operator.run_before("carnax-metadata-node standby follow")
     follower = operator.start_next()
     operator.run_before("mv ")
@@ -207,7 +257,8 @@ def follow_fail_over(east: Cluster, promotion: str) -> None:
     start_with_record(east, "carnax-east/prod")
     store = bucket(east, "carnax-west/prod")
     bucket(east, "carnax-west/drill")
-    page = "".join(manual(f"moving/fail-over.md#{section}") for section in ["Set up a standby", "Watch it", "Drill", promotion])
+    sections = ["docs/moving/fail-over.md#Set up a standby", "docs/moving/fail-over.md#Watch it", "docs/moving/fail-over.md#Drill", promotion]
+    page = "".join(map(manual, sections))
 
     with new_cluster(east.programs) as west:
         names = {"/var/lib/carnax/metadata": str(west.folder / west.nodes[0].name), "west-1:7001": node_address(west)}
@@ -227,9 +278,9 @@ def follow_fail_over(east: Cluster, promotion: str) -> None:
 
 def follow_first_cluster(programs: pathlib.Path) -> None:
     """The page starts these servers in its own shell. They get a loopback address of their own, so their ports can stay."""
-    (script,) = re.findall(r"(?s)```sh\n(.*?)```", manual("getting-started.md#A cluster on one machine"))
-    flights = [step.command for step in parse_task(manual("getting-started.md#First records")) if isinstance(step, Command)]
-    script = "\n".join([script.replace("127.0.0.1", Loopback().add("machine")), "kill -9 %1 %4", *flights])
+    script = block("docs/getting-started.md#A cluster on one machine", {"127.0.0.1": Loopback().add("machine")})
+    flights = [step.command for step in parse_task(manual("docs/getting-started.md#First records")) if isinstance(step, Command)]
+    script = "\n".join([script, "kill -9 %1 %4", *flights])
 
     with tempfile.TemporaryDirectory(prefix="carnax-task-") as folder:
         (pathlib.Path(folder) / "cli").symlink_to(ROOT / "cli")
@@ -248,10 +299,12 @@ CASES: dict[str, Callable[[Cluster], None]] = {
     "undo": follow_undo,
     "copy": follow_copy,
     "replacement": follow_replacement,
+    "five-nodes": follow_five_nodes,
+    "production": follow_production,
     "mirror": follow_mirror,
     "move": follow_move,
-    "planned": lambda cluster: follow_fail_over(cluster, "Planned fail-over"),
-    "forced": lambda cluster: follow_fail_over(cluster, "When the region is gone"),
+    "planned": lambda cluster: follow_fail_over(cluster, "docs/moving/fail-over.md#Planned fail-over"),
+    "forced": lambda cluster: follow_fail_over(cluster, "docs/moving/fail-over.md#When the region is gone"),
 }
 
 

@@ -1,6 +1,7 @@
 """Runs the console blocks of the task pages, each page on a new `carnax dev`: `tasks.py FOLDER_OF_CARNAX [PAGE...]`.
 
-Without arguments, it finds all pages with such a block, so a new one cannot stay untested. Only ports are replaced. page.py describes the steps.
+Without arguments, it finds all pages with such a block, so a new one cannot stay untested. Only ports are replaced.
+harness/page.py describes the steps.
 """
 
 import contextlib
@@ -9,10 +10,9 @@ import shutil
 import sys
 import tempfile
 
+from harness.page import ROOT, Command, File, block, parse_task
 from main import Reader, wait_for_url
-from page import Command, File, parse_task
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 # The pages that other suites follow, by the start of their paths.
 OTHER_PAGES = (
     "docs/log/one-key.md",
@@ -37,7 +37,7 @@ def follow(page: str, reader: Reader) -> None:
     (reader.folder / "cli").symlink_to(ROOT / "cli")
     # On a terminal, curl shows no progress.
     (reader.folder / ".curlrc").write_text("no-progress-meter\n")
-    reader.start("carnax dev")
+    reader.start(block("docs/getting-started.md#First records"))
     wait_for_url(f"{reader.environment['CARNAX_ENDPOINT']}/readyz")
 
     steps = parse_task(reader.with_ports(page.partition(CLUSTER_SECTION)[0]))

@@ -1,4 +1,4 @@
-"""Reads the steps of a tutorial. Every code block is a step, so none can be left untested.
+"""Reads the code blocks of the manual. In a tutorial, every block is a step, so none can be left untested.
 
 | block                              | step                                                                |
 |------------------------------------|---------------------------------------------------------------------|
@@ -7,7 +7,8 @@
 | console                            | runs each line with "$ ", and compares its output; "…" is any text  |
 | text                               | waits for this text in the browser, after "Open <URL>" on that page |
 
-A task page also has fragments of programs and templates of commands, so only its files and console blocks are steps.
+A task page also has fragments of programs, so only its files and console blocks are steps. Its sh blocks need surroundings, such as a bucket. A test
+that provides them gets the text from `block`.
 
 | in a console block                        | meaning                                                      |
 |-------------------------------------------|--------------------------------------------------------------|
@@ -22,6 +23,19 @@ import dataclasses
 import pathlib
 import re
 import textwrap
+from collections.abc import Mapping
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+
+
+@dataclasses.dataclass(frozen=True)
+class Block:
+    # The last heading before the block, of any level.
+    heading: str
+    # The text since the previous block.
+    prose: str
+    language: str
+    code: str
 
 
 @dataclasses.dataclass(frozen=True)
@@ -64,33 +78,70 @@ def read(name: str) -> str:
     return rest.partition("\n## ")[0]
 
 
+def blocks(page: str) -> list[Block]:
+    """They can be indented, as in a numbered list."""
+    found: list[Block] = []
+    heading = ""
+    parts = re.split(r"^ *```(.*)\n((?s:.*?))^ *```$", page, flags=re.MULTILINE)
+    for prose, language, code in zip(parts[::3], parts[1::3], parts[2::3], strict=False):
+        heading = [heading, *re.findall(r"^#+ (.*)", prose, re.MULTILINE)][-1]
+        found.append(Block(heading, prose, language, textwrap.dedent(code)))
+
+    assert 2 * len(found) == page.count("```"), "a code block is not closed"
+    return found
+
+
+def named_blocks(path: str, page: str, language: str) -> dict[str, str]:
+    """The code by its name: `FILE#HEADING` for the first block of this language below a heading, then `FILE#HEADING#2`, and so on."""
+    named = {}
+    headings = []
+    for each in blocks(page):
+        if each.language == language:
+            headings.append(each.heading)
+            number = headings.count(each.heading)
+            named[f"{path}#{each.heading}" + (f"#{number}" if number > 1 else "")] = each.code
+    return named
+
+
+def block(name: str, places: Mapping[str, str] | None = None, language: str = "sh") -> str:
+    """The code of a block, with the places of a test instead of the examples. Write the name as one literal, so that unread.py finds it.
+
+    Each example must occur, because a command that kept its own could reach another machine.
+    """
+    path = name.partition("#")[0]
+    code = named_blocks(path, (ROOT / path).read_text(), language)[name]
+    for example, place in (places or {}).items():
+        assert example in code, f"{name} lacks {example}"
+        code = code.replace(example, place)
+    return code
+
+
 def parse(page: str) -> list[Step]:
     steps: list[Step] = []
-    blocks = re.findall(r"(.*?)^```(\w*)\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    assert blocks and 2 * len(blocks) == page.count("```"), "code blocks are missing, indented or not closed"
-    for prose, language, code in blocks:
-        if name := re.search(SAVE, prose):
-            steps.append(File(name[1], code))
-        elif language == "sh":
-            steps.append(Server(code.strip()))
-        elif language == "console" and code.startswith("$ "):
-            steps += commands(code)
-        elif language == "text":
-            url = re.search(r"Open\s<(.+?)>", prose)
-            steps.append(View(url[1] if url else None, code.strip()))
+    for each in blocks(page):
+        if name := re.search(SAVE, each.prose):
+            steps.append(File(name[1], each.code))
+        elif each.language == "sh":
+            steps.append(Server(each.code.strip()))
+        elif each.language == "console":
+            steps += commands(each.code)
+        elif each.language == "text":
+            url = re.search(r"Open\s<(.+?)>", each.prose)
+            steps.append(View(url[1] if url else None, each.code.strip()))
         else:
-            raise AssertionError(f"this block is not a step:\n{code}")
+            raise AssertionError(f"this block is not a step:\n{each.code}")
+
+    assert steps, "the page has no steps"
     return steps
 
 
 def parse_task(page: str) -> list[File | Command]:
-    """The blocks of a task page can be indented, as in a numbered list."""
     steps: list[File | Command] = []
-    for prose, language, code in re.findall(r"(.*?)^ *```(\w*)\n(.*?)^ *```$", page, re.DOTALL | re.MULTILINE):
-        if name := re.search(SAVE, prose):
-            steps.append(File(name[1], textwrap.dedent(code)))
-        elif language == "console":
-            steps += commands(textwrap.dedent(code))
+    for each in blocks(page):
+        if name := re.search(SAVE, each.prose):
+            steps.append(File(name[1], each.code))
+        elif each.language == "console":
+            steps += commands(each.code)
     return steps
 
 

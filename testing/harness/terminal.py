@@ -1,4 +1,4 @@
-"""Runs a command of a page, and compares its output. page.py describes the notation."""
+"""Runs the commands of a page, and compares their output. page.py describes the notation."""
 
 import pathlib
 import re
@@ -6,8 +6,9 @@ import signal
 import subprocess
 import tempfile
 
+from harness.page import Command, matches
+from harness.process import Process
 from harness.waiting import wait_for
-from page import Command, matches
 
 STEP_SECONDS = 60
 INTERRUPT = "^C\n"
@@ -36,14 +37,37 @@ def run(step: Command, folder: pathlib.Path, environment: dict[str, str], second
         raise
 
 
-def attempt(step: Command, folder: pathlib.Path, environment: dict[str, str], seconds: int) -> str | None:
-    """Returns the difference from the page, if there is one."""
+def run_block(code: str, folder: pathlib.Path, environment: dict[str, str], seconds: int = STEP_SECONDS) -> str:
+    """Runs an sh block, in which each command must succeed, and returns its output. Variables that it sets are added to the environment."""
+    result = execute(f"set -e\n{code}", folder, environment, seconds)
+    assert result.returncode == 0, f"exit code {result.returncode}:\n{code}\n{result.stdout}"
+    return result.stdout
+
+
+def start_block(name: str, code: str, folder: pathlib.Path, environment: dict[str, str]) -> Process:
+    """Runs an sh block whose last line is a server, and leaves that running. The caller must end it."""
+    before, _, last = code.rstrip().rpartition("\n")
+    run_block(before, folder, environment)
+
+    server = Process(name, pathlib.Path("env"), folder)
+    server.arguments = [f"--chdir={folder}", "bash", "-c", last]
+    server.settings = dict(environment)
+    server.start()
+    return server
+
+
+def execute(code: str, folder: pathlib.Path, environment: dict[str, str], seconds: int) -> subprocess.CompletedProcess[str]:
     with tempfile.NamedTemporaryFile("r") as variables:
-        script = f"exec 2>&1; set -a; trap 'env -0 >{variables.name}' EXIT; {step.command}"
+        script = f"exec 2>&1; set -a; trap 'env -0 >{variables.name}' EXIT; {code}"
         shell = ["timeout", str(seconds), "bash", "-o", "pipefail", "-c", script]
         result = subprocess.run(shell, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
         environment |= dict(entry.split("=", 1) for entry in variables.read().split("\0") if entry)
+    return result
 
+
+def attempt(step: Command, folder: pathlib.Path, environment: dict[str, str], seconds: int) -> str | None:
+    """Returns the difference from the page, if there is one."""
+    result = execute(step.command, folder, environment, seconds)
     if (result.returncode != 0) == step.must_fail() and matches(step.output, without_retries(result.stdout)):
         return None
     return f"$ {step.command}\nexpected:\n{step.output}actual, with exit code {result.returncode}:\n{result.stdout}"
