@@ -79,6 +79,8 @@ pub(crate) struct Handle(Arc<Inner>);
 struct Inner {
     parts: HandleParts,
     store: Arc<dyn ObjectStore>,
+    /// The location of the bucket with its endpoint.
+    bucket_address: tokio::sync::OnceCell<String>,
     /// The last mark in the bucket, and when its write began. One write runs at a time.
     last_mark: tokio::sync::Mutex<Option<(u64, Instant)>>,
     metrics: Metrics,
@@ -150,6 +152,7 @@ impl Handle {
         Self(Arc::new(Inner {
             parts,
             store,
+            bucket_address: tokio::sync::OnceCell::new(),
             last_mark: tokio::sync::Mutex::default(),
             metrics: Metrics::new(),
             disk_space: DiskSpace::default(),

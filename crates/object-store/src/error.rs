@@ -41,8 +41,10 @@ pub enum ObjectStoreError {
     /// The store failed or could not be reached. Nothing was done.
     #[error("object store unavailable, retry later: {verb} {key}: {source}")]
     Unavailable { verb: Verb, key: String, r#source: SharedError },
-    /// Credentials are missing or expired, or do not allow the operation. Nothing was done.
-    #[error("object store access denied, check credentials and permissions: {verb} {key}: {source}")]
+    /// Credentials are missing or expired, or do not allow the operation, or the signature has a wrong time. Nothing was done.
+    #[error(
+        "object store access denied, check credentials, permissions and the clock: {verb} {key}: {source}"
+    )]
     Denied { verb: Verb, key: String, r#source: SharedError },
     /// The result of a write is unknown: it may have been applied, or may still be applied.
     #[error(

@@ -19,6 +19,7 @@
 //!
 //! Design: `docs/dev/design/object-stores.md`.
 
+mod address;
 mod buffer;
 mod buffer_body;
 mod cloud;
@@ -42,6 +43,7 @@ mod url;
 mod verb;
 mod version;
 
+pub use address::address;
 pub use buffer::Buffer;
 pub use buffer_body::BufferBody;
 pub use conditional_writes::{ConditionalWriteError, check_conditional_writes};

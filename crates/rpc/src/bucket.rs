@@ -10,14 +10,14 @@ pub const MARKS: &str = "cluster/marks.json";
 /// Makes the leader write a new mark, and the identity of its bucket if that is missing. Nodes up to version 0.6 lack the call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkBucket {
-    /// A node whose bucket has this location writes nothing, and need not lead.
+    /// A node whose bucket has this location and endpoint writes nothing, and need not lead.
     pub unless_at: Option<String>,
 }
 
 /// The reply to [`MarkBucket`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketMarked {
-    /// The location of the leader's bucket.
+    /// The location of the leader's bucket, with its endpoint.
     pub location: String,
     /// A random number that was first written after the request had arrived.
     pub mark: Option<u64>,

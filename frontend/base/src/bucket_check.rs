@@ -14,7 +14,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::problem::Problem;
-use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb, location};
+use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb, address, location};
 use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
 use carnax_rpc::standby::BucketRole;
 use carnax_rpc::{DescribeCluster, STANDBY_DISK};
@@ -31,9 +31,10 @@ use crate::metadata_client::{CommandError, MetadataClient};
 #[derive(Debug)]
 pub struct BucketCheck {
     url: ObjectStoreUrl,
-    /// A leader with this location has the same bucket, so it needs to write no mark. A function starts often, and runs
-    /// where a URL names one bucket, so it begins with its own.
-    known_location: Mutex<Option<String>>,
+    /// A leader with this address has the same bucket, so it needs to write no mark.
+    known_address: Mutex<Option<String>>,
+    /// A function starts often, and no endpoint is local to it, so it begins with its own address.
+    trusts_own_address: bool,
     store: Arc<dyn ObjectStore>,
     client: Arc<MetadataClient>,
     health: Health,
@@ -70,9 +71,8 @@ impl BucketCheck {
     ) -> Self {
         Self {
             url: settings.object_store.clone(),
-            known_location: Mutex::new(
-                settings.watch_commits_on_demand.then(|| location(&settings.object_store)),
-            ),
+            known_address: Mutex::default(),
+            trusts_own_address: settings.watch_commits_on_demand,
             store,
             client,
             health,
@@ -168,18 +168,22 @@ impl BucketCheck {
         )))
     }
 
-    /// Checks that the bucket has what the leader writes to its own. A leader with a known location writes nothing.
+    /// Checks that the bucket has what the leader writes to its own. A leader with a known address writes nothing.
     ///
     /// # Errors
     /// As [`compare`](Self::compare).
     pub async fn check_mark(&self) -> Result<(), ObjectStoreError> {
-        let unless_at = self.known_location().clone();
+        let mut unless_at = self.known_address().clone();
+        if unless_at.is_none() && self.trusts_own_address {
+            unless_at = Some(address(&*self.store, &location(&self.url)).await?);
+        }
+
         let marked =
             self.ask_for_mark(unless_at).await.map_err(|problem| unanswered(MARKS, &problem.to_string()))?;
         let Some(BucketMarked { location, mark: Some(mark) }) = marked else { return Ok(()) };
 
         if self.read_document::<Marks>(MARKS).await?.is_some_and(|found| found.marks.contains(&mark)) {
-            *self.known_location() = Some(location);
+            *self.known_address() = Some(location);
             return Ok(());
         }
         Err(self.refuse(format!(
@@ -232,8 +236,8 @@ impl BucketCheck {
         cluster_document::parse(&bytes).map(Some).map_err(unreadable)
     }
 
-    fn known_location(&self) -> MutexGuard<'_, Option<String>> {
-        self.known_location.lock().unwrap_or_else(PoisonError::into_inner)
+    fn known_address(&self) -> MutexGuard<'_, Option<String>> {
+        self.known_address.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn last_match(&self) -> MutexGuard<'_, Option<Match>> {

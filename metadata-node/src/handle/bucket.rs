@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carnax_core::cluster_document::{self, BYTES_MAX, FORMAT_VERSION};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_object_store::{GetRange, ObjectStoreError};
+use carnax_object_store::{GetRange, ObjectStoreError, address};
 use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
 use carnax_rpc::concern::{Concern, Kind};
 use tokio::time::Instant;
@@ -20,7 +20,8 @@ const MARKS_KEPT: usize = 256;
 impl Handle {
     /// Concurrent requests share a write. Dropping the future can leave a mark that no frontend asks for.
     pub(crate) async fn mark_bucket(&self, request: MarkBucket) -> Result<BucketMarked, Problem> {
-        let location = self.0.parts.location.clone();
+        let known = self.0.bucket_address.get_or_try_init(|| address(self.store(), &self.0.parts.location));
+        let location = known.await.map_err(|error| unmarked(error.into()))?.clone();
         if request.unless_at.as_ref() == Some(&location) {
             return Ok(BucketMarked { location, mark: None });
         }
@@ -57,9 +58,9 @@ impl Handle {
         let status = self.raft().status();
         let voters: Vec<String> =
             status.members.into_iter().filter(|member| member.voter).map(|member| member.address).collect();
-        let address = voters.first().map_or("", String::as_str);
+        let first = voters.first().map_or("", String::as_str);
         let document =
-            bootstrap::restored_document(self.cluster(), self.incarnation(), address, self.log_time());
+            bootstrap::restored_document(self.cluster(), self.incarnation(), first, self.log_time());
 
         self.check_identity().await?;
         bootstrap::write_if_missing(self.store(), &BootstrapDocument { voters, ..document }).await

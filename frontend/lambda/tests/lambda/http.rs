@@ -3,9 +3,12 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_lambda_runtime_emulator::http_event::{function_url, http_api, load_balancer, rest_api};
+use carnax_object_store::{GetRange, ObjectStore, S3Settings, S3Store};
+use carnax_s3_test_server::{ACCESS_KEY, BUCKET, S3TestServer, SECRET_KEY};
 use carnax_test_support::finish;
 use futures::StreamExt;
 use serde_json::{Value, json};
@@ -88,6 +91,44 @@ async fn a_function_refuses_a_copy_of_the_bucket_and_accepts_a_second_url() {
         values(&first.invoke(&function_url("GET", RECORDS, "offset=0", None)).await),
         ["first", "second"]
     );
+}
+
+async fn bucket_of(server: &S3TestServer) -> Arc<S3Store> {
+    Arc::new(S3Store::open(BUCKET, "", S3Settings::fixed(&server.endpoint(), ACCESS_KEY, SECRET_KEY)).await)
+}
+
+async fn function_at(metadata: &MetadataNode, server: &S3TestServer) -> Function {
+    let endpoint = server.endpoint();
+    let variables = [
+        ("AWS_ENDPOINT_URL_S3", endpoint.as_str()),
+        ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
+        ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
+        ("CARNAX_S3_PATH_STYLE", "true"),
+    ];
+    Function::start(metadata, &variables).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_function_refuses_a_copy_that_has_the_url_of_the_nodes_at_another_endpoint() {
+    let server = S3TestServer::start().await;
+    let original = bucket_of(&server).await;
+    let metadata = metadata::start_on(&format!("s3://{BUCKET}"), Arc::<S3Store>::clone(&original)).await;
+    let first = function_at(&metadata, &server).await;
+    first.create_topic("t", "{\"partitions\":1}").await;
+    assert_eq!(append(&first, "first").await["statusCode"], 200);
+    assert!(!server.keys().contains(&"cluster/marks.json".to_owned()), "the same endpoint needs no mark");
+
+    let other = S3TestServer::start().await;
+    let copy = bucket_of(&other).await;
+    for key in server.keys() {
+        let (bytes, _) = original.get(&key, GetRange::WholeUpTo(1 << 20)).await.unwrap();
+        copy.put_if_absent(&key, bytes.into()).await.unwrap();
+    }
+
+    let refused = body(&append(&function_at(&metadata, &other).await, "lost").await);
+    assert_eq!(refused["side_effects"], "none", "{refused}");
+    let detail = refused["detail"].to_string();
+    assert!(detail.contains("is a copy") && detail.contains(&server.endpoint()), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -56,11 +56,24 @@ pub async fn start_with_backup(backup: BackupMode) -> MetadataNode {
     let url: ObjectStoreUrl = object_store.parse().unwrap();
     let store: Arc<dyn ObjectStore> =
         carnax_object_store::open(&url, &ObjectStoreSettings::default()).await.unwrap();
+    start_in(folder, object_store, store, backup).await
+}
+
+pub async fn start_on(object_store: &str, store: Arc<dyn ObjectStore>) -> MetadataNode {
+    start_in(tempfile::tempdir().unwrap(), object_store.to_owned(), store, BackupMode::Off).await
+}
+
+async fn start_in(
+    folder: TempDir,
+    object_store: String,
+    store: Arc<dyn ObjectStore>,
+    backup: BackupMode,
+) -> MetadataNode {
     let settings = Settings {
         heartbeat: Duration::from_millis(50),
         election: Duration::from_millis(200),
         backup: BackupSettings { backup, ..BackupSettings::off() },
-        ..Settings::local(folder.path().join("node"), url)
+        ..Settings::local(folder.path().join("node"), object_store.parse().unwrap())
     };
     let components = Components {
         clock: Arc::new(SystemClock::new()),
