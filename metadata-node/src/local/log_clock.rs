@@ -30,9 +30,9 @@ pub(crate) use witness::{Dispute, Reading, Witness};
 
 /// A difference must last this long before log time follows it.
 pub(crate) const CONFIRMATION: Duration = Duration::from_secs(3);
-/// An object store that is further ahead of log time stops the commands that store their time. Stores refuse the signatures of
-/// clocks with such an error, so a store whose own clock drifts stops nothing that would otherwise work.
-const STORE_AHEAD_MAX: Duration = Duration::from_secs(15 * 60);
+/// If log time may be behind by more than this during a dispute, commands that store their time are refused. Stores refuse the
+/// signatures of clocks with such an error, so a store whose own clock drifts stops nothing that would otherwise work.
+const DISPUTED_LATENESS_MAX: Duration = Duration::from_secs(15 * 60);
 /// A step up to this size needs no confirmation.
 const SMALL_STEP: Duration = Duration::from_secs(1);
 /// The clock of a peer seems late by the latency of its message. Up to this much, it counts as equal to our own.
@@ -51,6 +51,8 @@ pub(crate) struct LogClock {
     last: Timestamp,
     /// Whether it has agreed with a majority since its start. Before that, it is expected to be behind.
     is_set: bool,
+    /// Whether it has agreed with a majority since the process began. The monotonic clock then shows that the voters have jumped.
+    has_agreed: bool,
     witness: Witness,
     /// The time of the majority at the last comparison.
     voters: Option<Reading>,
@@ -96,6 +98,7 @@ impl LogClock {
             counted_at: monotonic,
             last,
             is_set: false,
+            has_agreed: false,
             witness: Witness::Unknown,
             voters: None,
             unwitnessed: None,
@@ -107,7 +110,7 @@ impl LogClock {
 
     /// Starts again at the log time of a later entry.
     pub(crate) fn restart(&mut self, last: Timestamp, monotonic: Duration) {
-        *self = Self { witness: self.witness, ..Self::start(last, monotonic) };
+        *self = Self { witness: self.witness, has_agreed: self.has_agreed, ..Self::start(last, monotonic) };
     }
 
     /// The time of the next command. Never decreases.
@@ -153,7 +156,9 @@ impl LogClock {
         }
 
         let is_precise = bounds.is_some_and(|(earliest, latest)| latest.since(earliest) <= SMALL_STEP);
-        self.is_set |= is_precise && self.behind.current.is_zero() && self.unwitnessed.is_none();
+        let is_settled = is_precise && self.behind.current.is_zero() && self.unwitnessed.is_none();
+        self.is_set |= is_settled;
+        self.has_agreed |= is_settled && self.dispute().is_none();
     }
 
     /// Records an answer of the object store, for the next comparison.
@@ -193,7 +198,14 @@ impl LogClock {
         let counted = Timestamp::EPOCH.saturating_add(self.counted);
         self.behind.current > ClockOffset::TOLERANCE
             || self.unwitnessed > Some(counted)
-            || self.dispute().is_some_and(|dispute| dispute.store.since(counted) > STORE_AHEAD_MAX)
+            || self
+                .dispute()
+                .is_some_and(|dispute| self.latest(dispute).since(counted) > DISPUTED_LATENESS_MAX)
+    }
+
+    /// The latest time that may be the right one. After a downtime, a late store looks the same as voters that are ahead.
+    fn latest(&self, Dispute { voters, store, .. }: Dispute) -> Timestamp {
+        if self.has_agreed { store } else { store.max(voters) }
     }
 
     /// Whether the last comparison has found log time right, and the wall clock has not jumped since.

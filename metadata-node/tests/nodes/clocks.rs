@@ -176,10 +176,13 @@ fn clocks_that_are_wrong_together_are_named_and_move_nothing() {
             until_concern(&cluster, "the clock of the object store, so log time follows neither").await;
             until_concern(&cluster, &format!("{} is", cluster.addresses()[0])).await;
 
-            let leader = cluster.leader().await;
-            cluster.stop_node(leader).await;
-            cluster.start_node(leader);
-            until_concern(&cluster, "the clock of the object store").await;
+            if nodes > 1 {
+                let leader = cluster.leader().await;
+                cluster.stop_node(leader).await;
+                cluster.leader().await;
+                cluster.start_node(leader);
+                until_concern(&cluster, "the clock of the object store").await;
+            }
 
             let session = cluster.call(OpenSession { frontend: "test".to_owned() }).await.unwrap();
             assert!(session.log_time.since(TestClock::now()) < Duration::from_secs(1), "{session:?}");
@@ -240,6 +243,29 @@ fn clocks_that_have_missed_a_downtime_stamp_no_records_until_they_are_corrected(
         assert_eq!(days_ahead(&cluster).await, 3);
         until_healthy(&cluster).await;
     });
+}
+
+/// The nodes cannot tell whether their clocks are ahead, or that of the store is behind.
+#[test]
+fn a_cluster_that_starts_far_ahead_of_its_store_stamps_no_records_until_a_clock_is_corrected() {
+    for (nodes, is_store_wrong) in [(1, true), (3, true), (1, false), (3, false)] {
+        simulate(async move {
+            let (mut cluster, store_clock) = with_witness(nodes).await;
+            restart(&mut cluster, 3 * DAY).await;
+            until_concern(&cluster, "3 days ahead of the clock of the object store").await;
+            assert_refuses_sessions(&cluster).await;
+            assert_eq!(kept(&cluster).await, [true; 2]);
+
+            if is_store_wrong {
+                store_clock.set_wall_ahead_millis(3 * DAY);
+                tokio::time::sleep(Duration::from_secs(60)).await;
+            } else {
+                (0..nodes).for_each(|node| cluster.set_clock_error(node, 0));
+            }
+            until_healthy(&cluster).await;
+            assert_eq!(days_ahead(&cluster).await, if is_store_wrong { 3 } else { 0 });
+        });
+    }
 }
 
 #[test]

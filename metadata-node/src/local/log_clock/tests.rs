@@ -149,7 +149,9 @@ fn log_time_follows_a_lasting_jump_and_returns_slowly() {
 fn a_downtime_is_caught_up_as_far_as_the_voters_and_the_store_agree() {
     for (voters, store, expected, is_behind) in [
         (0, Some(0), 0, false),
-        (30 * DAY, Some(0), 0, false),
+        (30 * DAY, Some(0), 0, true),
+        (0, Some(-DAY), -DAY, true),
+        (0, Some(-30 * DAY), -7 * DAY, true),
         (0, Some(60_000), 0, false),
         (0, Some(-60_000), -60_000, false),
         (-DAY, Some(0), -DAY, true),
@@ -164,6 +166,16 @@ fn a_downtime_is_caught_up_as_far_as_the_voters_and_the_store_agree() {
         assert_eq!(node.clock.dispute().is_some(), store.is_some_and(|store| store != voters));
         assert_eq!(node.requests, usize::from(store.is_some()));
     }
+}
+
+#[test]
+fn voters_that_jump_ahead_of_a_running_clock_stop_no_commands() {
+    let mut node = Node::with_store(3, -DAY, Some(0));
+    assert_eq!(node.after(1_000, &[0; 3]), 0);
+
+    node.clock.restart(Timestamp::from_millis(TODAY + 1_000), Duration::from_secs(1));
+    assert_eq!(node.after(1_000, &[30 * DAY; 3]), 0);
+    assert!(node.clock.dispute().is_some() && !node.clock.is_behind());
 }
 
 #[test]
