@@ -4,6 +4,7 @@
 
 use std::num::NonZeroU32;
 
+use carnax_core::offset::Offset;
 use serde::{Deserialize, Serialize};
 
 /// Sequence numbers run from 0 to 2³¹ − 1, and then start again.
@@ -30,6 +31,22 @@ pub enum Predecessor {
     Unknown,
     /// It was sent on the same connection, with this content.
     Named(NonZeroU32),
+    /// The batch is the oldest one, and confirms that its producer goes back: it was sent again after a refusal. The offset
+    /// is from that refusal, and is the end of the producer's newest batch.
+    Restart(Offset),
+}
+
+impl Predecessor {
+    /// Whether the producer has no earlier batch that awaits its acknowledgement.
+    pub const fn is_absent(self) -> bool {
+        matches!(self, Self::None | Self::Restart(_))
+    }
+
+    /// Lets the oldest batch take the offset of the connection's last refused restart.
+    #[must_use]
+    pub fn confirming(self, refused_restart: &mut Option<Offset>) -> Self {
+        refused_restart.take_if(|_| self == Self::None).map_or(self, Self::Restart)
+    }
 }
 
 /// A batch as its connection remembers it.

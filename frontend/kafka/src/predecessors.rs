@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use carnax_core::hash::mix;
 use carnax_core::id::TopicId;
+use carnax_core::offset::Offset;
 use carnax_core::record::BatchHeader;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::{Predecessor, SentBatch};
@@ -69,6 +70,8 @@ struct LastBatch {
     number: u64,
     /// Where and when a batch of this key was last stored, unless one has failed since.
     stored: Option<(TopicId, Instant)>,
+    /// The offset with which the next retry confirms that the producer goes back.
+    refused_restart: Option<Offset>,
 }
 
 impl Predecessors {
@@ -123,6 +126,13 @@ impl Predecessors {
         }
     }
 
+    /// Notes that the nodes store a batch only if the producer sends it again.
+    pub(crate) fn note_refused_restart(&self, batch: &NotedBatch, end: Offset) {
+        if let Some(last) = self.table().last.get_mut(&batch.key) {
+            last.refused_restart = Some(end);
+        }
+    }
+
     fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -150,11 +160,14 @@ impl Table {
         let may_overtake = self.sends_ahead || self.is_incomplete;
         let predecessor = sent.predecessor(last.map(|last| &last.sent), may_overtake).filter(|_| !has_failed);
 
+        let mut refused_restart = last.and_then(|last| last.refused_restart);
+        let predecessor = predecessor.map(|predecessor| predecessor.confirming(&mut refused_restart));
+
         let stored = last.and_then(|last| last.stored);
         if last.is_none() {
             self.make_room();
         }
-        self.last.insert(key, LastBatch { sent, number: self.batches, stored });
+        self.last.insert(key, LastBatch { sent, number: self.batches, stored, refused_restart });
         NotedBatch { key, number: self.batches, predecessor, sends_ahead: self.sends_ahead }
     }
 

@@ -2,13 +2,15 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | 0 for a unit without a link, which has no further bytes. Otherwise the predecessor: 1 none, 2 unknown, 3 named; plus 4 for `sends_ahead` |
+//! | 1 | 0 for a unit without a link, which has no further bytes. Otherwise the predecessor: 1 none, 2 unknown, 3 named, 8 restart; plus 4 for `sends_ahead` |
 //! | 4 | the content, big-endian |
 //! | 4 | the content of a named predecessor |
+//! | 8 | the offset of a restart, big-endian |
 
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
+use carnax_core::offset::Offset;
 
 use crate::{BatchLink, Predecessor, UnitCommit};
 
@@ -17,6 +19,7 @@ const NONE: u8 = 1;
 const UNKNOWN: u8 = 2;
 const NAMED: u8 = 3;
 const SENDS_AHEAD: u8 = 4;
+const RESTART: u8 = 8;
 
 /// Returns no bytes if no unit has a link.
 pub(super) fn encode(links: impl Iterator<Item = Option<BatchLink>>) -> Bytes {
@@ -27,14 +30,19 @@ pub(super) fn encode(links: impl Iterator<Item = Option<BatchLink>>) -> Bytes {
             continue;
         };
 
-        let (kind, named) = match predecessor {
-            Predecessor::None => (NONE, None),
-            Predecessor::Unknown => (UNKNOWN, None),
-            Predecessor::Named(named) => (NAMED, Some(named)),
+        let kind = match predecessor {
+            Predecessor::None => NONE,
+            Predecessor::Unknown => UNKNOWN,
+            Predecessor::Named(_) => NAMED,
+            Predecessor::Restart(_) => RESTART,
         };
         bytes.push(if sends_ahead { kind | SENDS_AHEAD } else { kind });
-        for hash in [content].into_iter().chain(named) {
-            bytes.extend(hash.get().to_be_bytes());
+        bytes.extend(content.get().to_be_bytes());
+
+        match predecessor {
+            Predecessor::None | Predecessor::Unknown => {}
+            Predecessor::Named(named) => bytes.extend(named.get().to_be_bytes()),
+            Predecessor::Restart(end) => bytes.extend(end.0.to_be_bytes()),
         }
     }
     if bytes.iter().all(|byte| *byte == ABSENT) { Bytes::new() } else { bytes.into() }
@@ -57,6 +65,7 @@ pub(super) fn decode(mut bytes: &[u8], units: &mut [UnitCommit]) -> Option<()> {
             NONE => Predecessor::None,
             UNKNOWN => Predecessor::Unknown,
             NAMED => Predecessor::Named(read_hash(&mut bytes)?),
+            RESTART => Predecessor::Restart(Offset(u64::from_be_bytes(read_bytes(&mut bytes)?))),
             _ => return None,
         };
         unit.link = Some(BatchLink { content, predecessor, sends_ahead: kind & SENDS_AHEAD != 0 });
@@ -65,14 +74,30 @@ pub(super) fn decode(mut bytes: &[u8], units: &mut [UnitCommit]) -> Option<()> {
 }
 
 fn read_hash(bytes: &mut &[u8]) -> Option<NonZeroU32> {
-    let (hash, rest) = bytes.split_first_chunk()?;
+    NonZeroU32::new(u32::from_be_bytes(read_bytes(bytes)?))
+}
+
+fn read_bytes<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    let (first, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
-    NonZeroU32::new(u32::from_be_bytes(*hash))
+    Some(*first)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restart_keeps_its_offset() {
+        let predecessor = Predecessor::Restart(Offset(258));
+        let link = Some(BatchLink { content: NonZeroU32::MIN, predecessor, sends_ahead: false });
+        let bytes = encode([link].into_iter());
+        assert_eq!(bytes[..], [8, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 1, 2]);
+
+        let mut units = [UnitCommit::default()];
+        assert_eq!(decode(&bytes, &mut units), Some(()));
+        assert_eq!(units[0].link, link);
+    }
 
     #[test]
     fn truncated_surplus_and_invalid_bytes_are_refused() {

@@ -229,7 +229,9 @@ async fn results(
                 }
             };
             let result = match submitted.next().unwrap_or_else(|| Err(no_result().into())) {
-                Ok(append) => for_producer(batch.as_ref(), append.result().await).map_err(Failure::from),
+                Ok(append) => {
+                    for_producer(predecessors, batch.as_ref(), append.result().await).map_err(Failure::from)
+                }
                 Err(refused) => Err(refused.into()),
             };
             if let Some(batch) = batch {
@@ -277,10 +279,18 @@ fn note_contents(
 
 /// Turns the decision of the metadata nodes into one that is safe for the producer.
 fn for_producer(
+    predecessors: &Predecessors,
     batch: Option<&NotedBatch>,
     result: Result<AppendedPartition, Problem>,
 ) -> Result<AppendedPartition, Problem> {
     let Some(batch) = batch else { return result };
+
+    let gap = result.as_ref().err().filter(|problem| problem.code == ErrorCode::SequenceGap);
+    if let Some(end) = gap.and_then(|problem| problem.facts.next_offset) {
+        predecessors.note_refused_restart(batch, end);
+        let detail = "batch with old sequence numbers after an undeletion or a restore: retry to confirm it";
+        return Err(Problem::new(ErrorCode::Unavailable, detail));
+    }
 
     // Below level 16, the nodes take all old sequence numbers for duplicates, and clients take those for successes.
     let is_old =
@@ -295,7 +305,7 @@ fn for_producer(
     };
 
     // After a gap, librdkafka would send the predecessor again under a new epoch, although it may be stored.
-    let has_predecessor = batch.predecessor != Some(Predecessor::None);
+    let has_predecessor = !batch.predecessor.is_some_and(Predecessor::is_absent);
     result.map_err(|problem| {
         if problem.code == ErrorCode::SequenceGap && has_predecessor { retry_in_order() } else { problem }
     })

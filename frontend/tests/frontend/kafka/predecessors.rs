@@ -49,6 +49,13 @@ async fn limit_producers(frontend: &Frontend, limit: &str) {
     frontend.call("PATCH", "/v1/cluster/settings", &[], settings.to_string()).await.ok();
 }
 
+async fn delete_and_undelete(frontend: &Frontend) {
+    let topic = frontend.get("/v1/topics/t").await.ok();
+    assert!(frontend.call("DELETE", "/v1/topics/t", &[], "").await.status.is_success());
+    let path = format!("/v1/deleted-topics/t/{}/undelete", topic["topic_id"].as_str().unwrap());
+    frontend.post(&path, json!({})).await.ok();
+}
+
 /// Sends one record with a value and a timestamp of its own. Returns the error and the offset.
 async fn send(kafka: &mut KafkaClient, sequence: i32, value: &str, millis: i64) -> (i16, i64) {
     let mut builder = BatchBuilder::new(1_000);
@@ -190,12 +197,31 @@ async fn a_retry_with_new_timestamps_is_stored_once_after_an_undeletion() {
     let mut kafka = KafkaClient::connect(&frontend).await;
     assert_eq!(send(&mut kafka, 0, "a", 1_000).await, (0, 0));
 
-    let topic = frontend.get("/v1/topics/t").await.ok();
-    assert!(frontend.call("DELETE", "/v1/topics/t", &[], "").await.status.is_success());
-    let path = format!("/v1/deleted-topics/t/{}/undelete", topic["topic_id"].as_str().unwrap());
-    frontend.post(&path, json!({})).await.ok();
+    delete_and_undelete(&frontend).await;
 
     assert_eq!(send(&mut kafka, 0, "a", 2_000).await, (0, 0));
     assert_eq!(send(&mut kafka, 0, "b", 1_000).await, (0, 1), "a restart with the same size and timestamp");
     assert_eq!(frontend.values("t").await, ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_undeletion_a_producer_can_restart_but_an_abandoned_batch_is_not_stored() {
+    let frontend = start(FeatureLevel::CURRENT).await;
+    let mut abandoned = KafkaClient::connect(&frontend).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for sequence in 0..8 {
+        assert_eq!(append(&mut kafka, sequence).await, 0);
+    }
+    delete_and_undelete(&frontend).await;
+
+    for sequence in 0..2 {
+        assert_eq!(append(&mut abandoned, sequence).await, NOT_ENOUGH_REPLICAS);
+    }
+    assert_eq!(frontend.values("t").await.len(), 8);
+
+    for expected in [NOT_ENOUGH_REPLICAS, 0] {
+        assert_eq!(send(&mut kafka, 0, "a", 1_000).await.0, expected);
+        assert_eq!(send(&mut kafka, 1, "b", 1_000).await.0, expected);
+    }
+    assert_eq!(frontend.values("t").await[8..], ["a", "b"]);
 }

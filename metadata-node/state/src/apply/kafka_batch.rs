@@ -25,7 +25,7 @@ impl State {
         let Some(topic) = self.topics.live(batch.slice.topic) else { return Ok(None) };
         match self.verdict(topic, batch, link) {
             Verdict::Duplicate(offset) => Ok(Some(self.kafka_producers.duplicate(batch, offset))),
-            Verdict::Store | Verdict::Gap => Ok(None),
+            Verdict::Store | Verdict::Gap | Verdict::Unconfirmed(_) => Ok(None),
         }
     }
 
@@ -34,9 +34,11 @@ impl State {
         let topic = self.topics.of_unit(batch.slice.topic)?;
         let Some(link) = batch.link else { return self.check_unlinked(level, topic, batch) };
 
-        if self.verdict(topic, batch, link) != Verdict::Store
-            && !deliberate_bugs::makes(DeliberateBug::AcceptBatchGaps)
-        {
+        let verdict = self.verdict(topic, batch, link);
+        if let Verdict::Unconfirmed(end) = verdict {
+            return Err(Problem::of(ErrorCode::SequenceGap).with(|facts| facts.next_offset = Some(end)));
+        }
+        if verdict != Verdict::Store && !deliberate_bugs::makes(DeliberateBug::AcceptBatchGaps) {
             let detail = format_args!(
                 "batch of producer {} out of sequence: restart the producer, unless it raises its epoch",
                 batch.stamp.producer

@@ -2,7 +2,7 @@
 //!
 //! - A recent batch is a duplicate only if its content matches.
 //! - A batch with an unacknowledged predecessor is stored only directly after it.
-//! - Only a batch without one may begin a sequence.
+//! - Only a batch without one may begin a sequence, and it goes back only if the producer sends it again.
 //!
 //! Design: `docs/dev/design/kafka-producers.md`.
 
@@ -37,6 +37,8 @@ pub(crate) enum Verdict {
     Duplicate(Option<Offset>),
     Store,
     Gap,
+    /// The batch goes back, so it may be an abandoned copy. A live producer sends it again, with this offset.
+    Unconfirmed(Offset),
 }
 
 impl LinkedBatch<'_> {
@@ -49,7 +51,7 @@ impl LinkedBatch<'_> {
         let continued = known.filter(|known| known.next() == self.first);
         let is_in_order = match self.link.predecessor {
             _ if deliberate_bugs::makes(DeliberateBug::IgnorePredecessors) => self.may_be_oldest(known),
-            Predecessor::None => self.may_be_oldest(known),
+            Predecessor::None | Predecessor::Restart(_) => self.may_be_oldest(known),
             Predecessor::Unknown => continued.is_some() && !self.may_have_others,
             Predecessor::Named(named) => {
                 continued.and_then(|known| known.recent().next()).is_some_and(|(_, content)| {
@@ -57,7 +59,18 @@ impl LinkedBatch<'_> {
                 })
             }
         };
-        if is_in_order { Verdict::Store } else { Verdict::Gap }
+        if !is_in_order {
+            return Verdict::Gap;
+        }
+
+        match known.filter(|known| self.goes_back(known)).map(Sequences::end) {
+            Some(end) if self.link.predecessor != Predecessor::Restart(end) => Verdict::Unconfirmed(end),
+            _ => Verdict::Store,
+        }
+    }
+
+    fn goes_back(&self, known: &Sequences) -> bool {
+        known.has_passed(self.first) && !known.ends_with(self.first, self.records)
     }
 
     fn as_duplicate(&self, known: &Sequences) -> Option<Verdict> {

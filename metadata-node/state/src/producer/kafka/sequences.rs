@@ -85,6 +85,12 @@ impl Sequences {
         &self.batches[NEWEST]
     }
 
+    /// The offset after the newest batch.
+    pub(super) fn end(&self) -> Offset {
+        let StoredBatch { base_offset, records, .. } = *self.newest();
+        Offset(base_offset.saturating_add(records.into()))
+    }
+
     /// Whether the newest batch has these sequence numbers.
     pub(super) fn ends_with(&self, first: u32, records: u32) -> bool {
         (self.newest().first, self.newest().records) == (first, records)

@@ -4,6 +4,7 @@
 use std::num::NonZeroU32;
 
 use carnax_core::id::KafkaProducerId;
+use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, answer};
 use carnax_rpc::Predecessor::{self, Unknown};
 use carnax_rpc::{BatchLink, FindAppend, UnitCommit};
@@ -19,6 +20,10 @@ const OLDEST: Predecessor = Predecessor::None;
 
 fn after(content: u32) -> Predecessor {
     Predecessor::Named(NonZeroU32::new(content).unwrap())
+}
+
+fn restart_at(end: u64) -> Predecessor {
+    Predecessor::Restart(Offset(end))
 }
 
 fn linked(
@@ -116,7 +121,11 @@ fn after_a_restore_or_an_undeletion_only_the_content_tells_a_retry() {
             client.expect(1, &[(1, 11, OLDEST, "duplicate 1"), (2, 12, after(11), "duplicate 2")]);
 
             client.expect(1, &[(first + 1, 21, after(20), GAP), (first + 1, 21, Unknown, GAP)]);
-            client.expect(1, &[(first, 20, OLDEST, "accepted 3"), (first, 20, OLDEST, "duplicate 3")]);
+            if first < 2 {
+                client.expect(1, &[(first, 20, OLDEST, GAP), (first, 20, restart_at(2), GAP)]);
+            }
+            let oldest = if first < 2 { restart_at(3) } else { OLDEST };
+            client.expect(1, &[(first, 20, oldest, "accepted 3"), (first, 20, OLDEST, "duplicate 3")]);
             client.expect(1, &[(first + 2, 22, OLDEST, GAP), (first + 1, 21, after(20), "accepted 4")]);
         }
     }

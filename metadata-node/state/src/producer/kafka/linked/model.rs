@@ -2,7 +2,8 @@
 //!
 //! Method: a search through all orders of the steps of one producer in one partition, with two connections and a few faults.
 //! The predecessors, the verdicts and the stored sequences come from the real code. Each batch has one record, whose content
-//! is its number. No request of a closed connection outlasts an expiry, an undeletion, a restore or a restart at 0.
+//! is its number. No request of a closed connection outlasts an expiry or a restart at 0. It outlasts an undeletion or a restore
+//! only if the partition has its batch.
 
 mod producer;
 mod world;
@@ -88,6 +89,7 @@ fn each_part_of_the_rule_is_needed() {
         (Library::Kafkajs, Flaw::EqualContents, Harm::Lost),
         (Library::Java, Flaw::TrustFirstBatches, Harm::Refused),
         (Library::Java, Flaw::NoOldDuplicates, Harm::Refused),
+        (Library::Librdkafka, Flaw::UnconfirmedRestarts, Harm::StoredTwice),
     ] {
         assert!(search(&World::new(library, Some(flaw), 3), &[harm]).is_err(), "{flaw:?} does no harm");
     }

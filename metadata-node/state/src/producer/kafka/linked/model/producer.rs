@@ -1,5 +1,7 @@
 //! A producer, as far as the libraries differ.
 
+use carnax_core::offset::Offset;
+
 /// A set of batches has a bit for each number.
 pub(super) type Batches = u32;
 
@@ -21,6 +23,8 @@ pub(super) enum Response {
     Success,
     Temporary,
     OutOfOrder,
+    /// The producer sees a temporary failure.
+    Unconfirmed(Offset),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

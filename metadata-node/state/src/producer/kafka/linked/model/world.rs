@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use carnax_core::offset::Offset;
 use carnax_rpc::{BatchLink, Predecessor, SentBatch};
 
 use super::producer::{Batches, Library, Producer, Response};
@@ -18,6 +19,8 @@ pub(super) enum Flaw {
     /// The first batch on a connection has no predecessor.
     TrustFirstBatches,
     NoOldDuplicates,
+    /// A batch goes back at its first attempt.
+    UnconfirmedRestarts,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +82,7 @@ struct Request {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 struct Connection {
     last: Option<SentBatch>,
+    refused_restart: Option<Offset>,
     requests: Vec<Request>,
 }
 
@@ -148,7 +152,7 @@ impl World {
     pub(super) fn steps(&self) -> Vec<Step> {
         let producer = &self.producer;
         let mut steps = Vec::from_iter((0..self.abandoned.len()).map(Step::DecideAbandoned));
-        for (index, Connection { last, requests }) in self.connections.iter().enumerate() {
+        for (index, Connection { last, requests, .. }) in self.connections.iter().enumerate() {
             if requests.iter().any(|request| request.response.is_none()) {
                 steps.extend([Step::Decide(index), Step::Fail(index), Step::TimeOut(index)]);
             }
@@ -173,7 +177,7 @@ impl World {
             (Step::Restart, may_restart),
             (Step::Expire, may_expire),
             (Step::Recreate, true),
-            (Step::Undelete, self.deleted.is_some() && self.abandoned.is_empty()),
+            (Step::Undelete, self.deleted.is_some()),
         ];
         steps.extend(faults.into_iter().filter_map(|(step, is_possible)| is_possible.then_some(step)));
         steps.extend((0..=self.partition.batches.len().min(2)).map(Step::Restore));
@@ -238,6 +242,8 @@ impl World {
             Some(Flaw::NoPredecessors) => Some(Predecessor::None),
             _ => sent.predecessor(connection.last.as_ref(), may_overtake),
         };
+        let predecessor =
+            predecessor.map(|predecessor| predecessor.confirming(&mut connection.refused_restart));
         let content = if self.flaw == Some(Flaw::EqualContents) { 1 } else { batch.number };
         let link = predecessor.filter(|_| is_submitted).map(|predecessor| BatchLink {
             content: NonZeroU32::new(content.into()).unwrap(),
@@ -300,9 +306,12 @@ impl World {
             LinkedBatch { epoch, first, records, link, known, may_have_others, matches_unhashed: false };
         match batch.verdict() {
             Verdict::Duplicate(_) => Response::Success,
-            Verdict::Gap if link.predecessor == Predecessor::None => Response::OutOfOrder,
+            Verdict::Gap if link.predecessor.is_absent() => Response::OutOfOrder,
             Verdict::Gap => Response::Temporary,
-            Verdict::Store => {
+            Verdict::Unconfirmed(end) if self.flaw != Some(Flaw::UnconfirmedRestarts) => {
+                Response::Unconfirmed(end)
+            }
+            Verdict::Store | Verdict::Unconfirmed(_) => {
                 let base_offset = partition.batches.len() as u64;
                 partition.store(
                     request.number,
@@ -323,6 +332,10 @@ impl World {
             last.is_acknowledged = response == Response::Success;
         }
 
+        if let Response::Unconfirmed(end) = response {
+            connection.refused_restart = Some(end);
+        }
+
         self.was_refused |= response == Response::OutOfOrder;
         self.producer.receive(request.number, response);
     }
@@ -337,7 +350,6 @@ impl World {
     fn restore(&mut self, lost: usize) {
         self.disconnect(0);
         self.disconnect(1);
-        self.abandoned.clear();
 
         let mut restored = self.partition.clone();
         let lost_tail = restored.batches.split_off(restored.batches.len() - lost);
@@ -350,6 +362,9 @@ impl World {
         // Java can retry a batch after later ones were acknowledged, and this partition may lack those.
         let oldest = self.producer.pending.first().filter(|_| self.producer.library == Library::Java);
         self.may_be_refused |= oldest.is_some_and(|batch| self.ever_stored >> (batch.number + 1) != 0);
+
+        let has = |request: &Request| partition.batches.iter().any(|(number, _)| *number == request.number);
+        self.abandoned.retain(|request| request.topic != partition.topic || has(request));
 
         std::mem::replace(&mut self.partition, Partition { may_have_others: true, ..partition })
     }
