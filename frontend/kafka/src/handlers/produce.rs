@@ -101,11 +101,9 @@ pub(crate) async fn submit(
         None => None,
     };
     let mut rules = Rules::new(version, request.acks, transactional_id, bytes_max);
+
     // A client that expects no response would not send the records again.
     let is_redirected = server.hand_over.redirecting.is_cancelled() && request.acks != 0;
-    let mut pending = Vec::with_capacity(request.topics.len());
-    let mut appends = Vec::new();
-    let predecessors = &sender.connection.predecessors;
     request.topics.retain(|topic| !topic.partitions.is_empty());
     let found = if is_redirected {
         vec![Err(draining()); request.topics.len()]
@@ -113,6 +111,10 @@ pub(crate) async fn submit(
         find_topics(server, caller, &request.topics).await
     };
     let cluster = server.cluster().await;
+
+    let mut pending = Vec::with_capacity(request.topics.len());
+    let mut appends = Vec::new();
+    let predecessors = &sender.connection.predecessors;
     for (ProduceTopic { name, topic_id, partitions: sent }, found) in request.topics.into_iter().zip(found) {
         let key = TopicKey::new(&name, topic_id);
         let topic = found.as_deref().ok();
@@ -141,10 +143,13 @@ pub(crate) async fn submit(
         }
         pending.push(PendingTopic { name, topic_id, found: found.ok(), batching, partitions, noted });
     }
-    let (accept, throttle) = (&server.services.accept, &sender.connection.append_throttle);
+
+    let accept = &server.services.accept;
+    let throttle = &sender.connection.append_throttle;
     let admitted =
         reserve_more(&mut memory, rules.converted_bytes, server.services.settings.append.append_memory_bytes)
             .and_then(|()| throttle.charge(accept, &appends, caller.account(), request.timeout_ms));
+
     let mut forwarded = BTreeMap::new();
     let submitted = match admitted {
         Ok(()) => {
@@ -158,6 +163,7 @@ pub(crate) async fn submit(
         }
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };
+
     failures.settle_forwarded(&mut pending, forwarded);
     note_contents(predecessors, &pending, &submitted);
     let in_progress = predecessors.begin_request().await;
@@ -211,6 +217,7 @@ async fn results(
 ) -> (ProduceResponse, Duration) {
     let is_behind = pending.iter().any(|topic| topic.batching == Batching::Full);
     let predecessors = &sender.connection.predecessors;
+
     let mut longest_wait = Duration::ZERO;
     let mut submitted = submitted.into_iter();
     let mut topics = Vec::with_capacity(pending.len());
@@ -228,6 +235,7 @@ async fn results(
                     continue;
                 }
             };
+
             let result = match submitted.next().unwrap_or_else(|| Err(no_result().into())) {
                 Ok(append) => {
                     for_producer(predecessors, batch.as_ref(), append.result().await).map_err(Failure::from)
@@ -244,6 +252,7 @@ async fn results(
             {
                 failures.server.services.topics.remove(&outdated.name);
             }
+
             partitions.push(match result {
                 Ok(appended) => {
                     wait = wait.max(appended.budget_wait);
@@ -252,8 +261,10 @@ async fn results(
                 Err(failure) => failures.describe(TopicKey::new(&name, topic_id), index, failure),
             });
         }
+
         if let Some(topic) = &found {
-            let (address, client) = (Some(sender.peer), sender.connection.client());
+            let address = Some(sender.peer);
+            let client = sender.connection.client();
             BudgetWait { address, client, token: None, topic, arrived: sender.arrived, wait, batching }
                 .observe(&failures.server.services.accept.context);
         }
