@@ -23,7 +23,7 @@ use super::marks::{FIRST, Mark, is_below, is_within};
 use super::review::{REVIEW_DIVISOR, Review};
 use super::shape::EventShape;
 use super::source::Refusal;
-use crate::columns::Columns;
+use crate::columns::{Columns, Pin};
 use crate::limits::{OUTDATED_KEYS_MAX, SOURCE_TABLES_MAX};
 use crate::record::Operation;
 use crate::table::Table;
@@ -47,6 +47,8 @@ pub struct Capture {
     lineage: Lineage,
     topic: String,
     columns: Columns,
+    /// The entries of `table.types`.
+    pins: Vec<Pin>,
     /// The columns with failed values.
     failing: Vec<String>,
     /// The rows in the stored files that no truncate of the whole table has removed.
@@ -104,6 +106,7 @@ impl Capture {
             lineage,
             topic: topic.to_owned(),
             columns: table.columns().clone().without_guesses(),
+            pins: Vec::new(),
             failing: table.failed_values().into_keys().collect(),
             stored_rows: table.visible_totals().rows,
             next: start.clone(),
@@ -120,6 +123,11 @@ impl Capture {
         };
         capture.set_defaults();
         capture
+    }
+
+    /// Sets the entries of `table.types`.
+    pub fn with_pins(self, pins: Vec<Pin>) -> Self {
+        Self { pins, ..self }
     }
 
     /// The columns from which the survey starts.
@@ -217,6 +225,9 @@ impl Capture {
             event.shape.as_ref().is_some_and(|own| self.lineage.table(&source).shape == Some(own.id));
         if event.operation != Operation::Upsert && is_current && !is_late {
             self.unsurveyed.clone_from(&event.shape);
+        }
+        if is_current {
+            self.lineage.end_overdue_additions(event.source_time_ms());
         }
         self.latest_us = self.latest_us.max(event.has_event_time.then_some(event.time_us));
         self.pass(event);

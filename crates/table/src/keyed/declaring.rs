@@ -12,9 +12,13 @@ use super::declaration::Declarations;
 use super::info::short_hash;
 use super::lineage::Lineage;
 use crate::columns::{Columns, Pin};
+use crate::json;
 use crate::limits::{COLUMNS_MAX, CONFIRMED_COLUMNS_MAX};
 use crate::scalar::Scalar;
 use crate::table::Table;
+
+/// How long a declared addition waits while its source sends events without the column.
+const WAIT_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// A declared addition that an event has shown.
 struct Met {
@@ -31,7 +35,12 @@ impl Table {
     /// # Errors
     ///
     /// The reason why the events so far contradict one of them.
-    pub fn declaring(&self, columns: &[Confirmation], pins: &[Pin]) -> Result<Self, ConfirmationRefusal> {
+    pub fn declaring(
+        &self,
+        columns: &[Confirmation],
+        pins: &[Pin],
+        now_ms: i64,
+    ) -> Result<Self, ConfirmationRefusal> {
         check_limits(columns)?;
         let mut lineage = self.lineage_or_new();
         lineage.note_applied(self.columns());
@@ -41,8 +50,11 @@ impl Table {
             } else {
                 lineage.declare(column)?;
                 check_pins(column, self.columns(), pins)?;
+                lineage.declared.deadlines_ms.insert(column.column.clone(), now_ms.saturating_add(WAIT_MS));
             }
         }
+        let Declarations { additions, deadlines_ms, .. } = &mut lineage.declared;
+        deadlines_ms.retain(|field, _| additions.contains_key(field));
 
         let stored = lineage.declared.renames.len() + lineage.declared.additions.len();
         if stored > COLUMNS_MAX || lineage.awaited(self.columns()).len() > CONFIRMED_COLUMNS_MAX {
@@ -119,6 +131,17 @@ impl Lineage {
         let ids =
             BTreeSet::from_iter(self.tables.values().filter_map(|table| table.presumed.or(table.shape)));
         ids.iter().filter_map(|id| self.shapes.get(id)).any(|shape| shape.has(field))
+    }
+
+    /// Takes the time of an event with the current columns. The value of an addition that is overdue then must not reach the
+    /// column of a later migration, whose events may not show another default.
+    pub(super) fn end_overdue_additions(&mut self, time_ms: i64) {
+        let overdue = self.declared.deadlines_ms.extract_if(.., |_, deadline_ms| *deadline_ms < time_ms);
+        for (field, _) in Vec::from_iter(overdue) {
+            if !self.is_sent(&field) {
+                self.declared.forget_addition(&field);
+            }
+        }
     }
 
     /// Keeps a confirmed value like a declared one.
@@ -267,9 +290,36 @@ fn is_same_value(columns: &Columns, field: &str, declared: Option<&String>, json
     let declared = Value::String(text.clone()).to_json();
     let declared = Scalar::from_json(&declared, column.target());
 
-    // From a statement of MySQL, Debezium copies a text with its doubled quotes.
+    // From a statement of MySQL, Debezium copies a text with its doubled quotes, and with its backslashes.
     let undoubled = json.replace("''", "'");
-    [json, undoubled.as_str()].into_iter().any(|json| Scalar::from_json(json, column.target()) == declared)
+    let unescaped = json::string(json).map(|text| Value::String(unescape(&text)).to_json());
+    let mut readings = [json, undoubled.as_str()].into_iter().chain(unescaped.as_deref());
+    readings.any(|json| Scalar::from_json(json, column.target()) == declared)
+}
+
+/// The value of the text between the quotes of a literal of MySQL.
+fn unescape(literal: &str) -> String {
+    let mut text = String::new();
+    let mut characters = literal.chars().peekable();
+    while let Some(character) = characters.next() {
+        if character != '\\' {
+            characters.next_if(|next| character == '\'' && *next == '\'');
+            text.push(character);
+            continue;
+        }
+
+        match characters.next() {
+            Some('0') => text.push('\0'),
+            Some('b') => text.push('\u{8}'),
+            Some('n') => text.push('\n'),
+            Some('r') => text.push('\r'),
+            Some('t') => text.push('\t'),
+            Some('Z') => text.push('\u{1a}'),
+            Some(wildcard @ ('%' | '_')) => text.extend(['\\', wildcard]),
+            other => text.push(other.unwrap_or('\\')),
+        }
+    }
+    text
 }
 
 /// It is stored, so it must stay the same.

@@ -76,6 +76,12 @@ impl EventReader {
 }
 
 impl Event {
+    /// When the database has made the change, if the event says so. The time of its connector can be much later.
+    pub(super) fn source_time_ms(&self) -> i64 {
+        let second = self.facts.and_then(|facts| i64::try_from(facts.moment.second?).ok());
+        second.map_or(self.time_us / 1_000, |second| second.saturating_mul(1_000))
+    }
+
     fn new(record: &Record<'_>, kind: KeyKind) -> Self {
         let key: Option<Box<[u8]>> = match kind {
             KeyKind::Bytes | KeyKind::SeededBytes => record.key.map(Box::from),

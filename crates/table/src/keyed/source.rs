@@ -49,13 +49,23 @@ pub enum Refusal {
          several topics"
     )]
     TooManySources,
+    #[error(
+        "new column has the former name of a renamed one, for which table.types has an entry; give that entry the new name \
+         or remove it, which needs no repair"
+    )]
+    PinnedName(String),
 }
 
 impl Refusal {
     /// What its message omits, because only readers of the topic may see names from its records.
     pub fn particulars(&self) -> Option<String> {
-        let Self::KeyChanged { expected, actual } = self else { return None };
-        Some(format!("expected ({expected}), actual ({actual})"))
+        match self {
+            Self::KeyChanged { expected, actual } => {
+                Some(format!("expected ({expected}), actual ({actual})"))
+            }
+            Self::PinnedName(field) => Some(format!("column {field:?}")),
+            _ => None,
+        }
     }
 }
 

@@ -230,12 +230,13 @@ impl Tables {
                 (Box::pin(self.confirming(&plan, &stored, columns)).await?, Progress::unchanged(&plan))
             }
             RepairStep::Declare(ref columns) => {
-                let table = stored.declaring(columns, &plan.pins).map_err(|refusal| {
-                    Problem::new(
-                        ErrorCode::Conflict,
-                        format!("migration of table {topic} not declared: {refusal}"),
-                    )
-                })?;
+                let table =
+                    stored.declaring(columns, &plan.pins, plan.log_time.millis()).map_err(|refusal| {
+                        Problem::new(
+                            ErrorCode::Conflict,
+                            format!("migration of table {topic} not declared: {refusal}"),
+                        )
+                    })?;
                 (table, Progress::unchanged(&plan))
             }
             RepairStep::Withdraw => (stored.without_awaited_columns(), Progress::unchanged(&plan)),

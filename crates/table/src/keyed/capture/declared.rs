@@ -2,6 +2,7 @@
 
 use super::Capture;
 use crate::keyed::shape::{Cause, Difference, EventShape};
+use crate::keyed::source::Refusal;
 
 impl Capture {
     /// Returns whether the columns have changed.
@@ -35,6 +36,19 @@ impl Capture {
 
         self.columns.retain_defaults(|field| self.lineage.declared.additions.contains_key(field));
         has_changed
+    }
+
+    /// An entry of `table.types` with the former name of a column would give its type to a new column with that name. The
+    /// declaration of such a column has checked this already, so a later entry is meant for it.
+    pub(super) fn check_pins(&self, difference: &Difference) -> Result<(), Refusal> {
+        for field in difference.causes.keys() {
+            let is_reused = self.columns.newest_name(field) != field;
+            let is_declared = self.lineage.declared.additions.contains_key(field);
+            if is_reused && !is_declared && self.pins.iter().any(|pin| pin.is_within(field)) {
+                return Err(Refusal::PinnedName(field.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Lets the writer give their stated values to the rows of events that are older than a column.

@@ -133,6 +133,9 @@ impl Capture {
         if self.lineage.shapes.len() >= SOURCE_SHAPES_MAX && !self.lineage.shapes.contains_key(&new.id) {
             return Err(Refusal::TooManySources);
         }
+        if !is_presumed {
+            self.check_pins(&difference)?;
+        }
 
         if difference != Difference::default() {
             self.lineage.note_applied(&self.columns);

@@ -197,4 +197,5 @@ fn capture(plan: &Plan, table: &Table) -> Capture {
         clean_until: own.clean_until.0,
     }));
     Capture::new(table, plan.topic.name.as_str(), &partitions, plan.config.retention.is_some())
+        .with_pins(plan.pins.clone())
 }

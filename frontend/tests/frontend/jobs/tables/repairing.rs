@@ -7,6 +7,7 @@ mod confirming;
 mod contradicting;
 mod crashing;
 mod declaring;
+mod leftovers;
 mod mistakes;
 mod undoing;
 

@@ -203,16 +203,23 @@ async fn a_declaration_yields_to_another_default_in_the_schema_and_a_confirmatio
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_default_with_the_doubled_quotes_of_its_statement_agrees_with_its_declaration() {
-    let mut source = Connector::start("id:int32").await;
-    source.snapshot(&json!([[1]]));
-    source.declare(json!([{"column": "a", "default": "it's"}])).await.ok();
+async fn a_default_with_the_escapes_of_its_statement_agrees_with_its_declaration() {
+    for (value, literal, doubts) in [
+        ("it's", "it''s", ""),
+        ("it's C:\\\n\\%''", r"it\'s C:\\\n\%\'''", ""),
+        ("a\\n", r"a\n", ""),
+        ("an", r"a\n", "added_column a"),
+    ] {
+        let mut source = Connector::start("id:int32").await;
+        source.snapshot(&json!([[1]]));
+        source.declare(json!([{"column": "a", "default": value}])).await.ok();
 
-    source.defaults.insert("a".to_owned(), Some("it''s".to_owned()));
-    source.columns = "id:int32 a:string";
-    source.send("c", &json!([2, "x"]));
-    assert_eq!(source.doubts().await, "");
-    assert_eq!(source.values("a").await, json!(["it's", "x"]));
+        source.defaults.insert("a".to_owned(), Some(literal.to_owned()));
+        source.columns = "id:int32 a:string";
+        source.send("c", &json!([2, "x"]));
+        assert_eq!(source.doubts().await, doubts, "{literal}");
+        assert_eq!(source.values("a").await, json!([doubts.is_empty().then_some(value), "x"]));
+    }
 }
 
 #[tokio::test(start_paused = true)]
