@@ -88,6 +88,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::ExchangeNotices => exchange_notices,
         rpc::TakeJob => take_job,
         rpc::FindOrphans => find_orphans,
+        rpc::FindOrphanTables => find_orphan_tables,
         rpc::PlanMerge => plan_merge,
         rpc::PlanCompaction => plan_compaction,
         rpc::PlanErasure => plan_erasure,

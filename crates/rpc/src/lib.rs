@@ -81,15 +81,15 @@ pub use carnax_core::metadata::{
     KafkaProducerPartition, KeptReply, KeyHashes, KnownToken, LeaseId, LeaseRef, LeasedRange, LeaveGroup,
     LeaveQueue, LeftGroup, ListDead, ListFrontends, ListGroups, ListKafkaProducers, ListManifests, ListPages,
     ListSchemaVersions, ListTokens, ListTransactions, ListedFrontend, ListedPage, LiveFrontend,
-    LiveFrontends, MaintenanceDescription, Manifest, ManifestList, ManifestSlice, MarkTable,
-    MemberAssignment, MemberDescription, MembershipChanged, MergePart, MessageRange, MessagesSettled,
-    NodeChecksum, NodeRole, NodeStatus, OffsetCommit, OffsetsCommitted, OpenKafkaProducer, OpenSession,
-    Orphans, PageList, PagePart, PagePlan, PageReplaced, PartitionFence, PartitionNotice, PartitionOffsets,
-    PlanFetch, PlanPage, PlannedPage, PlannedSlice, ProducerDescription, ProducerPair, ProducerStamp,
-    QueueCounts, QueueMemberDescription, QueueOrder, QueuePartition, QueueReset, QueueStart, QueueTotals,
-    RankedFrontends, ReadableRange, ReceiveScope, RemoveNode, ReplaceByPage, ReplaceSlices, ReplacedPart,
-    ReportHealth, ReportJob, ReportTable, ReportUsage, RevokeToken, RevokedToken, Routing, SchemaFormat,
-    SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemaVersionPage, SchemasFound, ScramKeysFound,
+    LiveFrontends, MaintenanceDescription, Manifest, ManifestList, ManifestSlice, MemberAssignment,
+    MemberDescription, MembershipChanged, MergePart, MessageRange, MessagesSettled, NodeChecksum, NodeRole,
+    NodeStatus, OffsetCommit, OffsetsCommitted, OpenKafkaProducer, OpenSession, Orphans, PageList, PagePart,
+    PagePlan, PageReplaced, PartitionFence, PartitionNotice, PartitionOffsets, PlanFetch, PlanPage,
+    PlannedPage, PlannedSlice, ProducerDescription, ProducerPair, ProducerStamp, QueueCounts,
+    QueueMemberDescription, QueueOrder, QueuePartition, QueueReset, QueueStart, QueueTotals, RankedFrontends,
+    ReadableRange, ReceiveScope, RemoveNode, ReplaceByPage, ReplaceSlices, ReplacedPart, ReportHealth,
+    ReportJob, ReportTable, ReportUsage, RevokeToken, RevokedToken, Routing, SchemaFormat, SchemaGuid,
+    SchemaKey, SchemaReference, SchemaVersion, SchemaVersionPage, SchemasFound, ScramKeysFound,
     SegmentOutcome, SegmentsCommitted, SequenceMode, SessionOpened, SetFencingToken, SettingsDescription,
     SlicesReplaced, SourceSlice, StageOffsets, StagedOffset, StateCheckpoint, StateChecksum, StateComparison,
     StoredSchema, StreamCall, SubjectChanged, SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion,
@@ -157,8 +157,8 @@ pub use self::released::{CommitExtendedSegments, CreateScramToken, PutQueueWakeu
 pub use self::schedule::{RefillSchedule, ScheduleRefilled};
 pub use self::settings::{ChosenName, ClusterSettings, DescribeName};
 pub use self::table::{
-    CommitTable, ListTables, PlanTable, TableFault, TablePage, TablePlan, TableSummary, has_former_format,
-    metadata_file_id,
+    CommitTable, FindOrphanTables, ListTables, MarkTable, PlanTable, TableFault, TablePage, TablePlan,
+    TableSummary, has_former_format, metadata_file_id,
 };
 pub use self::tails::{TAIL_SLICES_MAX, TAILS_MAX, TailChanges, TailFetch, TailSlice, TailUpdate, Tails};
 pub use self::token::{CreateToken, FindToken, TokenFound};

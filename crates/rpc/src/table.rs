@@ -1,6 +1,6 @@
 //! The tables of topics.
 
-use carnax_core::id::{Incarnation, TableFileId, TableId};
+use carnax_core::id::{Incarnation, LogIndex, TableFileId, TableId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
@@ -131,6 +131,27 @@ pub struct CommitTable {
     pub returns_to: Option<Timestamp>,
 }
 
+/// Ends a sweep, and sets the next mark if files may remain. Has no effect if the table has another mark by now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkTable {
+    pub incarnation: Incarnation,
+    pub table: TableId,
+    /// The mark of the finished sweep.
+    pub swept: LogIndex,
+    /// From level 16 on: whether it has deleted nothing, because a marked version is damaged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_damaged: bool,
+}
+
+/// Returns the tables among the candidates that the cluster does not have and never will (linearizable read). No sweep
+/// deletes their files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindOrphanTables {
+    pub incarnation: Incarnation,
+    /// At most [`FIND_ORPHANS_MAX`](carnax_core::limits::FIND_ORPHANS_MAX).
+    pub candidates: Vec<TableId>,
+}
+
 /// Lists tables, also paused ones, in order of their topic names (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListTables {
@@ -153,4 +174,6 @@ calls! {
     PlanTable => TablePlan;
     ListTables => TablePage;
     CommitTable => TableChanged;
+    MarkTable => TableChanged;
+    FindOrphanTables => Vec<TableId>;
 }

@@ -4,17 +4,18 @@
 
 mod covering;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use carnax_core::id::{SegmentId, TopicPartition};
+use carnax_core::id::{SegmentId, TableId, TopicPartition};
 use carnax_core::limits::FIND_ORPHANS_MAX;
 use carnax_core::object_key::{
-    PageKey, SEGMENT_FOLDERS, SegmentKey, merged_folder, merged_partition_folder, page_folder, segment_folder,
+    PageKey, SEGMENT_FOLDERS, SegmentKey, TABLES, merged_folder, merged_partition_folder, page_folder,
+    parse_table_file, segment_folder, table_folder,
 };
 use carnax_core::time::Timestamp;
 use carnax_object_store::{LIST_PAGE_KEYS_MAX, ListedObject};
-use carnax_rpc::{FindOrphans, JobLease};
+use carnax_rpc::{FindOrphanTables, FindOrphans, JobLease};
 use futures::future::try_join_all;
 
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, StopCheck, delete_many};
@@ -72,6 +73,37 @@ impl OrphanSearch<'_> {
         for prefix in [merged_folder(self.job.incarnation), page_folder(self.job.incarnation)] {
             if !self.search(&prefix, String::new(), stop).await? {
                 return Ok(false);
+            }
+        }
+        // Only the last search of an erasure covers all times.
+        if self.from == Timestamp::EPOCH { self.search_tables(stop).await } else { Ok(true) }
+    }
+
+    /// Deletes the files of the tables that the cluster does not have; returns false if the search was stopped.
+    async fn search_tables(&mut self, stop: StopCheck<'_>) -> Result<bool, MaintenanceError> {
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            if stop() {
+                return Ok(false);
+            }
+            let list = self.maintenance.object_store.list(TABLES, &after, LIST_PAGE_KEYS_MAX);
+            let mut page = self.maintenance.throttle.request(list).await?;
+            self.totals.seen += page.objects.len() as u64;
+
+            let tables = BTreeSet::from_iter(page.objects.iter().filter_map(table_of));
+            let query =
+                FindOrphanTables { incarnation: self.job.incarnation, candidates: Vec::from_iter(tables) };
+            let orphans = self.maintenance.client.query(query).await?;
+
+            // The further files of a known table are left to its sweeps. They all sort before this key.
+            next = page.objects.last().filter(|_| page.more).map(|last| match table_of(last) {
+                Some(table) if !orphans.contains(&table) => table_folder(table) + "~",
+                _ => last.key.clone(),
+            });
+
+            page.objects.retain(|object| table_of(object).is_some_and(|table| orphans.contains(&table)));
+            if !page.objects.is_empty() {
+                self.delete(&page.objects).await?;
             }
         }
         Ok(true)
@@ -195,6 +227,11 @@ impl OrphanSearch<'_> {
         }
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
+}
+
+/// `None` for a file that Carnax has not written.
+fn table_of(object: &ListedObject) -> Option<TableId> {
+    parse_table_file(&object.key).map(|(table, _)| table)
 }
 
 /// An object that may be an orphan.

@@ -92,6 +92,7 @@ impl Maintenance {
     }
 
     /// A damaged version also ends its sweep. Otherwise it would block those after a rebuild or a drop for ever.
+    /// The nodes then repeat the sweep with a new mark, and erasures wait for that.
     async fn sweep(
         &self,
         job: &TableJob,
@@ -99,8 +100,12 @@ impl Maintenance {
         totals: &mut JobTotals,
     ) -> Result<(), MaintenanceError> {
         let result = self.delete_unused(job, sweep, totals).await;
-        if let Ok(()) | Err(MaintenanceError::Table(Problem { code: ErrorCode::DamagedBatch, .. })) = result {
-            let mark = MarkTable { incarnation: job.incarnation, table: job.table, swept: sweep.mark };
+        let is_damaged =
+            matches!(result, Err(MaintenanceError::Table(Problem { code: ErrorCode::DamagedBatch, .. })));
+
+        if result.is_ok() || is_damaged {
+            let mark =
+                MarkTable { incarnation: job.incarnation, table: job.table, swept: sweep.mark, is_damaged };
             self.client.idempotent_command(mark).await.map_err(CommandError::into_problem)?;
         }
         result

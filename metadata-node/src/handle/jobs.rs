@@ -4,15 +4,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use carnax_core::id::LogIndex;
+use carnax_core::id::{LogIndex, TableId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{DueWork, MergePlanner, NextJob};
 use carnax_metadata_state::{State, answer};
 use carnax_rpc::{
     CompactionPlan, DeadObjects, DescribeMaintenance, ErasureId, ErasureList, ErasurePlan, FindDead,
-    FindOrphans, JobKind, JobTaken, ListErasures, MaintenanceDescription, MergePlan, Orphans, PagePlan,
-    PlanCompaction, PlanErasure, PlanMerge, PlanPage, TakeJob,
+    FindOrphanTables, FindOrphans, JobKind, JobTaken, ListErasures, MaintenanceDescription, MergePlan,
+    Orphans, PagePlan, PlanCompaction, PlanErasure, PlanMerge, PlanPage, TakeJob,
 };
 
 use super::{Handle, stale_incarnation};
@@ -187,6 +187,17 @@ impl Handle {
         }
         let view = self.linearizable().await?;
         self.counted(answer::find_orphans(&view.state, &request))
+    }
+
+    pub(crate) async fn find_orphan_tables(
+        &self,
+        request: FindOrphanTables,
+    ) -> Result<Vec<TableId>, Problem> {
+        if request.incarnation != self.incarnation() {
+            return self.counted(Err(stale_incarnation(self.incarnation())));
+        }
+        let view = self.linearizable().await?;
+        self.counted(answer::find_orphan_tables(&view.state, &request))
     }
 
     pub(crate) async fn describe_maintenance(

@@ -65,7 +65,7 @@ pub use group::{
     member_assignment, must_confirm, pending_releases, sessions,
 };
 pub use inline::{accepts_inline, inline_mark, is_archive_urgent, needs_leader_memory, new_inline_mark};
-pub use job::{find_dead, find_orphans, pending_erasure};
+pub use job::{find_dead, find_orphan_tables, find_orphans, pending_erasure};
 pub use key_erasure::{RunningPlans, blocking_objects, erasures_to_advance, list_erasures, plan_erasure};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, due_retention, plan_merge};

@@ -428,7 +428,7 @@ commands! {
     ReportTable(ReportTable { table, worker, progress }) -> [TableChanged], level(12), rpc;
 
     /// Ends a sweep of a table.
-    MarkTable(MarkTable { incarnation, table, swept }) -> [TableChanged], level(12), rpc;
+    MarkTable(MarkTable { incarnation, table, swept, is_damaged }) -> [TableChanged], level(12, when(*is_damaged, 16)), rpc;
 
     /// Adopts the administrator token in the settings of the leader, once for each secret.
     ConfigureToken {

@@ -47,6 +47,7 @@ messages! {
     MessagesReceived, SettleMessages, MessagesSettled, TakeDeadLetters, DeadLettersTaken, JoinQueue, HeartbeatQueue,
     LeaveQueue, ForcePutQueue, PutQueueWakeup, released::ListQueueWakeups, released::QueueWakeupList,
     PlanTable, TablePlan, ListTables, TablePage, CommitTable, DropTable, TakeTable, TableTaken, ReportTable, MarkTable,
+    FindOrphanTables,
     RegisterSchema, DeleteSchemas, ConfigureSubject, DescribeSubject, SubjectDescription, FindSchemas, SchemasFound,
     ListSchemaVersions, SchemaVersionPage, CommitColumns, ColumnsCommitted,
 }

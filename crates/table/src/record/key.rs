@@ -62,7 +62,9 @@ impl KeyValue {
     ///
     /// If any other key has no schema, or does not match it.
     pub fn of_frame(frame: &Frame<'_>, schema: Option<&Schema>) -> Result<Self, Undecodable> {
-        let decoded = schema.and_then(|schema| schema.decode(frame).ok());
+        // A value that lacks a part of its key could be that of another key.
+        let decoded =
+            schema.and_then(|schema| schema.decode(frame).ok()).filter(|key| key.omission.is_none());
         // Binary keys can look like a number.
         let json = match schema.map(Schema::format) {
             Some(Format::Json) => parse(frame.body()),

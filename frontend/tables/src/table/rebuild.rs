@@ -1,5 +1,6 @@
 //! Converts the records of a table again, on request. That drops the rows whose records are gone.
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_table::{Change, Table};
 use futures::future::BoxFuture;
@@ -31,10 +32,13 @@ impl Tables {
     ) -> BoxFuture<'a, Result<u64, Problem>> {
         Box::pin(async move {
             let starts: Vec<u64> = plan.partitions.iter().map(|partition| partition.log_start.0).collect();
-            let mut rows = 0;
+            let mut rows: u64 = 0;
             for manifest in table.manifests() {
-                let runs = self.files.runs(plan.table.id, &[manifest]).await?;
-                rows += runs.iter().map(|run| run.rows_below(&starts)).sum::<u64>();
+                rows = rows.saturating_add(match self.files.runs(plan.table.id, &[manifest]).await {
+                    // A rebuild is the remedy for this, so its preview must work.
+                    Err(problem) if problem.code == ErrorCode::DamagedBatch => u64::MAX,
+                    runs => runs?.iter().map(|run| run.rows_below(&starts)).sum(),
+                });
             }
             Ok(starts.into_iter().fold(0, u64::saturating_add).min(rows).min(table.visible_totals().rows))
         })

@@ -13,10 +13,23 @@ use carnax_rpc::{
     MaintenanceDescription, MergePlan, PlanCompaction, PlanErasure, PlanMerge, ReportErasure, TakeJob,
 };
 
-use super::{Inner, Log, handler, timed_query};
+use super::{FakeMetadata, Inner, Log, handler, timed_query};
 
 /// The whole log is in the archive.
 const ARCHIVED: LogIndex = LogIndex(u64::MAX);
+
+impl FakeMetadata {
+    /// Ends the stages of erasures that are over, as the leader does.
+    pub fn advance_erasures(&self) {
+        let finished = {
+            let Log { state, time, .. } = &*self.inner.log();
+            answer::erasures_to_advance(state, *time, ARCHIVED, &answer::ObjectTopics::new())
+        };
+        for (id, from) in finished {
+            self.inner.apply(Command::AdvanceErasure { id, from }).unwrap();
+        }
+    }
+}
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
     router

@@ -14,7 +14,7 @@ use carnax_rpc::{
     TakeTable, TopicRef,
 };
 
-use super::{FakeMetadata, Inner, Log, command, handler, timed_query};
+use super::{FakeMetadata, Inner, Log, command, handler, query, timed_query};
 
 impl FakeMetadata {
     /// Commits a version with unchanged offsets. Returns the keys of the former and the new metadata file.
@@ -48,6 +48,7 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
     router
         .unary(handler(inner, plan_table))
         .unary(timed_query(inner, answer::list_tables))
+        .unary(query(inner, answer::find_orphan_tables))
         .unary(command!(inner, CommitTable => TableChanged))
         .unary(command!(inner, DropTable => TableChanged))
         .unary(command!(inner, MarkTable => TableChanged))

@@ -9,6 +9,7 @@ mod damaged;
 mod declared;
 mod decoding;
 mod deleting;
+mod erased_files;
 mod erasing;
 mod exporting;
 mod interrupted;

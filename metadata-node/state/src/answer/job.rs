@@ -5,12 +5,14 @@
 use std::collections::BTreeSet;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{LogIndex, PageId, SegmentId, TopicPartition};
+use carnax_core::id::{LogIndex, PageId, SegmentId, TableId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::object_key::PageKey;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_rpc::{CoveringPage, DeadObject, DeadObjects, DeadPage, FindDead, FindOrphans, Orphans};
+use carnax_rpc::{
+    CoveringPage, DeadObject, DeadObjects, DeadPage, FindDead, FindOrphanTables, FindOrphans, Orphans,
+};
 
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -31,10 +33,7 @@ const DEAD_PAGES_MAX: usize = 16;
 /// `invalid_value` for too many candidates.
 pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Problem> {
     let FindOrphans { candidates, on, pages, .. } = request;
-    if candidates.len().max(pages.len()) > limits::FIND_ORPHANS_MAX {
-        let detail = format_args!("too many candidates: limit {}", limits::FIND_ORPHANS_MAX);
-        return Err(Problem::new(ErrorCode::InvalidValue, detail));
-    }
+    check_candidates(candidates.len().max(pages.len()))?;
 
     // A worker may act on this answer days later, so an orphan must stay one. `orphan.age.ms` exceeds the
     // commit deadline, so all entries after this state refuse ids older than `old`, even if the deadline is
@@ -78,6 +77,26 @@ pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Pro
 
     let covering = on.map_or_else(Vec::new, |on| covering(state, on, first, last));
     Ok(Orphans { orphans: orphans.into_iter().collect(), orphan_pages, covering })
+}
+
+/// Finds the tables that the state does not have: a restore has undone their creation, or their last sweep is over.
+///
+/// A table is in the state before it has a file, and gets a new id when it is created again. So if the candidates come from
+/// a listing that is older than the state, none of these tables can return.
+///
+/// # Errors
+/// `invalid_value` for too many candidates.
+pub fn find_orphan_tables(state: &State, request: &FindOrphanTables) -> Result<Vec<TableId>, Problem> {
+    check_candidates(request.candidates.len())?;
+    Ok(request.candidates.iter().copied().filter(|id| !state.tables.by_id.contains_key(id)).collect())
+}
+
+fn check_candidates(count: usize) -> Result<(), Problem> {
+    if count > limits::FIND_ORPHANS_MAX {
+        let detail = format_args!("too many candidates: limit {}", limits::FIND_ORPHANS_MAX);
+        return Err(Problem::new(ErrorCode::InvalidValue, detail));
+    }
+    Ok(())
 }
 
 /// Whether the state contains the page, live or dead.

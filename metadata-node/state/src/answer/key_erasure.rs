@@ -137,6 +137,9 @@ pub fn list_erasures(
             error: search
                 .and_then(|search| search.failure.clone())
                 .or(overdue)
+                .or_else(|| {
+                    damaged_table(state, topic).filter(|_| waits_for == Some(ErasureWait::TableSweep))
+                })
                 .or_else(|| erasure.damage.clone()),
         }
     });
@@ -169,6 +172,18 @@ pub(super) fn pending_erasures(state: &State, now: Timestamp, backup_start: LogI
         Some(pending.of_topic(&topic.name).part(id.number).because(format!("erasure {}{object}", id.number)))
     });
     pending.collect()
+}
+
+/// The way out, if sweeps cannot delete the old files of the table.
+fn damaged_table(state: &State, topic: &Topic) -> Option<String> {
+    let name = &topic.name;
+    state.tables.of(topic).filter(|(_, table)| table.is_damaged).map(|_| {
+        format!(
+            "old files of table {name} not deleted: a manifest or metadata file is missing or damaged; restore the file that \
+             `carnax cluster verify` names, or run `carnax table rebuild {name}` or `carnax table drop {name}`; the next \
+             attempt follows within table.grace.ms"
+        )
+    })
 }
 
 fn waits_for(state: &State, copies: &Copies<'_>, id: ErasureId, erasure: &KeyErasure) -> Option<ErasureWait> {

@@ -171,12 +171,7 @@ impl Apply for command::AdvanceErasure<'_> {
             ErasureStage::Uploads => {
                 erasure.copied_until = at.time;
                 erasure.enter(ErasureStage::Rewrites, at.time);
-                // A search for orphans and a sweep must follow, also in an idle cluster.
-                state.jobs.note_write(at);
-                let table = state.topics.get(self.id.topic).and_then(|topic| state.tables.of(topic));
-                if let Some(table) = table.map(|(id, _)| id).and_then(|id| state.tables.get_mut(id)) {
-                    table.note_activity(&state.settings.typed, at);
-                }
+                state.search_unused_objects(*self.id, at);
             }
             ErasureStage::Rewrites => {
                 erasure.cut = state.erasure.cut.map(|cut| cut.index);
@@ -185,9 +180,9 @@ impl Apply for command::AdvanceErasure<'_> {
             ErasureStage::Deletions => match erasure.last_search {
                 None if at.level >= FeatureLevel::LAST_ORPHAN_SEARCH => {
                     erasure.last_search = Some(LastSearch::Due(at.time));
-                    state.jobs.note_write(at);
+                    state.search_unused_objects(*self.id, at);
                 }
-                None | Some(LastSearch::Finished) => erasure.enter(ErasureStage::Done, at.time),
+                None | Some(LastSearch::Finished(_)) => erasure.enter(ErasureStage::Done, at.time),
                 Some(LastSearch::Due(_) | LastSearch::Running(_)) => {}
             },
             ErasureStage::Done => {}
@@ -197,6 +192,16 @@ impl Apply for command::AdvanceErasure<'_> {
 }
 
 impl State {
+    /// Lets a search for orphans and a sweep of the topic's table follow, also in an idle cluster.
+    fn search_unused_objects(&mut self, id: ErasureId, at: Moment) {
+        self.jobs.note_write(at);
+
+        let table = self.topics.get(id.topic).and_then(|topic| self.tables.of(topic));
+        if let Some(table) = table.map(|(id, _)| id).and_then(|id| self.tables.get_mut(id)) {
+            table.note_activity(&self.settings.typed, at);
+        }
+    }
+
     /// Leaves the stages in which nothing is left to search.
     fn end_finished_search(&mut self, id: ErasureId, at: Moment) {
         let Some((erasure, topic)) = self.erasure.keys.0.get_mut(&id).zip(self.topics.get(id.topic)) else {

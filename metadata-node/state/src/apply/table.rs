@@ -63,7 +63,11 @@ impl Apply for CommitTable {
         // reached its offsets, even if another rebuild starts meanwhile.
         let replaced = std::mem::replace(&mut table.current, new);
         let published = table.former.take().or(self.restart.then_some(replaced));
+        let is_rebuilding = published.is_some();
         table.former = published.filter(|published| !table.current.has_reached(published));
+        if is_rebuilding && table.former.is_none() {
+            table.leave_damage(&state.settings.typed, at);
+        }
 
         table.schedule = self.schedule;
         let unchanged = table.fault.filter(|(fault, _)| Some(*fault) == self.fault);
@@ -138,7 +142,11 @@ impl Apply for MarkTable {
         if let Some(table) = state.tables.get_mut(self.table)
             && table.mark.as_ref().is_some_and(|mark| mark.index == self.swept)
         {
-            table.end_sweep(&state.settings.typed, at);
+            if self.is_damaged {
+                table.fail_sweep(&state.settings.typed, at);
+            } else {
+                table.end_sweep(&state.settings.typed, at);
+            }
             if table.topic.is_none() && table.mark.is_none() {
                 state.tables.by_id.remove(&self.table);
             }

@@ -29,6 +29,11 @@ impl Command {
                 }
             }
         }
+        if let Self::MarkTable(request) = self
+            && level < FeatureLevel::DAMAGED_SWEEPS
+        {
+            request.is_damaged = false;
+        }
         if let Self::CreateToken(request) = self
             && level < FeatureLevel::SCRAM_KEYS
         {

@@ -172,6 +172,8 @@ impl FeatureLevel {
     pub(crate) const PARTITION_TURNS: Self = Self::V0_7;
     /// Partitions know which of their records may be outside the partition of their key.
     pub(crate) const KEY_PLACEMENT: Self = Self::V0_7;
-    /// An erasure of keys ends with a search for orphans of any age.
+    /// An erasure of keys ends with a search for orphans of any age, and a further sweep of its table.
     pub(crate) const LAST_ORPHAN_SEARCH: Self = Self::V0_7;
+    /// A sweep that has found its table damaged is repeated, and erasures wait for that.
+    pub(crate) const DAMAGED_SWEEPS: Self = Self::V0_7;
 }

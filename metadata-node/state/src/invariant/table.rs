@@ -8,10 +8,11 @@ use crate::log::topic::Topic;
 use crate::maintenance::table::Table;
 
 pub(super) fn check(state: &State) -> Vec<String> {
-    let mut broken: Vec<String> = violated!(state, tables_match_topics, dropped_tables_are_swept)
-        .into_iter()
-        .map(str::to_owned)
-        .collect();
+    let mut broken: Vec<String> =
+        violated!(state, tables_match_topics, dropped_tables_are_swept, failed_sweeps_repeat)
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
     for topic in state.topics.by_id.values() {
         let Some((_, table)) = state.tables.of(topic) else { continue };
         let names = violated!(
@@ -45,6 +46,11 @@ fn tables_match_topics(state: &State) -> bool {
 fn dropped_tables_are_swept(state: &State) -> bool {
     let mut dropped = state.tables.by_id.values().filter(|table| table.topic.is_none());
     dropped.all(|table| table.mark.is_some() && table.published().is_none())
+}
+
+/// A sweep that finds damage sets the next mark.
+fn failed_sweeps_repeat(state: &State) -> bool {
+    state.tables.by_id.values().all(|table| !table.is_damaged || table.mark.is_some())
 }
 
 /// A table commit checks its offsets, and stable offsets never decrease.

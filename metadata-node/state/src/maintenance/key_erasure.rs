@@ -44,15 +44,16 @@ pub(crate) struct KeyErasure {
     pub(crate) last_search: Option<LastSearch>,
 }
 
-/// A search for orphans of any age, which finds the uploads that have arrived after earlier searches.
+/// A search for orphans of any age, which finds the uploads that have arrived after earlier searches. Each variant has the
+/// time from which on it was due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum LastSearch {
-    /// It has waited for the next pass since this time.
+    /// It waits for the next pass.
     Due(Timestamp),
-    /// The current pass is this search. The time is the one from which on it was due.
+    /// The current pass is this search.
     Running(Timestamp),
-    Finished,
+    Finished(Timestamp),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -118,8 +119,8 @@ impl KeyErasures {
 
     pub(crate) fn finish_last_searches(&mut self) {
         for (id, mut erasure) in self.0.clone() {
-            if let Some(LastSearch::Running(_)) = erasure.last_search {
-                erasure.last_search = Some(LastSearch::Finished);
+            if let Some(LastSearch::Running(since)) = erasure.last_search {
+                erasure.last_search = Some(LastSearch::Finished(since));
                 self.0.insert(id, erasure);
             }
         }
@@ -169,12 +170,15 @@ impl KeyErasure {
         self.last_search = None;
     }
 
-    /// Since when it has waited for its last search for orphans, if it does.
-    pub(crate) fn waits_for_last_search(&self) -> Option<Timestamp> {
-        match self.last_search? {
-            LastSearch::Due(since) | LastSearch::Running(since) => Some(since),
-            LastSearch::Finished => None,
-        }
+    /// When its last search for orphans and the last sweep of its table became due.
+    pub(crate) fn last_search_since(&self) -> Option<Timestamp> {
+        let (LastSearch::Due(since) | LastSearch::Running(since) | LastSearch::Finished(since)) =
+            self.last_search?;
+        Some(since)
+    }
+
+    pub(crate) fn waits_for_last_search(&self) -> bool {
+        matches!(self.last_search, Some(LastSearch::Due(_) | LastSearch::Running(_)))
     }
 
     pub(crate) fn is_valid_for(&self, topic: &Topic) -> bool {

@@ -50,6 +50,9 @@ pub(crate) struct Table {
     /// From level 13 on: the `closed_before` of the last finished sweep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) swept_before: Option<Timestamp>,
+    /// From level 16 on: whether the last sweep has deleted nothing, because a marked version is damaged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_damaged: bool,
     /// The last time at which files may have been added or replaced; unknown from a restore until the next sweep.
     pub(crate) last_active: Option<Timestamp>,
     /// Whether it was created with `table.mode=cdc`, which a pause removes from the topic.
@@ -143,6 +146,7 @@ impl Tables {
             mark: None,
             closed_before: Timestamp::EPOCH,
             swept_before: None,
+            is_damaged: false,
             last_active: Some(at.time),
             is_cdc: topic.typed.table_cdc,
             fault: None,
@@ -160,6 +164,7 @@ impl Tables {
         table.former = None;
         table.behind_since = None;
         table.fault = None;
+        table.leave_damage(settings, at);
         table.note_activity(settings, at);
     }
 
@@ -255,8 +260,22 @@ impl Table {
     /// Sets the next mark, unless the finished sweep has covered all activity.
     pub(crate) fn end_sweep(&mut self, settings: &ClusterSettings, at: Moment) {
         self.mark = None;
+        self.is_damaged = false;
         self.swept_before = (at.level >= FeatureLevel::ERASURE).then_some(self.closed_before);
         if self.closed_before <= *self.last_active.get_or_insert(at.time) {
+            self.set_mark(settings, at);
+        }
+    }
+
+    /// Ends a sweep that has deleted nothing. The next one follows in any case, because the file may be restored.
+    pub(crate) fn fail_sweep(&mut self, settings: &ClusterSettings, at: Moment) {
+        self.is_damaged = true;
+        self.set_mark(settings, at);
+    }
+
+    /// After a rebuild or a drop, replaces a mark whose sweep would fail again. A later mark protects all that readers need.
+    pub(crate) fn leave_damage(&mut self, settings: &ClusterSettings, at: Moment) {
+        if std::mem::take(&mut self.is_damaged) {
             self.set_mark(settings, at);
         }
     }

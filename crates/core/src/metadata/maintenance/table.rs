@@ -201,6 +201,8 @@ pub struct TableSweep {
 }
 
 /// Ends a sweep, and sets the next mark if files may remain. Has no effect if the table has another mark by now.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkTable {
     pub incarnation: Incarnation,

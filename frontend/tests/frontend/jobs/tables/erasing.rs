@@ -22,14 +22,14 @@ use crate::frontend::support::Frontend;
 const ERASURES: &str = "/v1/topics/t/erasures";
 
 /// Returns the path of the erasure.
-async fn start(frontend: &Frontend, request: Value) -> String {
+pub(super) async fn start(frontend: &Frontend, request: Value) -> String {
     let response = frontend.post(ERASURES, request).await;
     assert_eq!(response.status, StatusCode::ACCEPTED, "{response:?}");
     format!("{ERASURES}/{}", response.json()["id"])
 }
 
 /// Returns the state and the numbers of records and rows.
-async fn finish(frontend: &Frontend, path: &str) -> Value {
+pub(super) async fn finish(frontend: &Frontend, path: &str) -> Value {
     work_after(frontend, Duration::from_secs(1)).await;
     let erasure = frontend.get(path).await.ok();
     json!([erasure["state"], erasure["records"], erasure["rows"]])
@@ -155,6 +155,29 @@ async fn json_names_a_key_in_every_version_of_its_schema() {
     let erasure = start(&frontend, json!({"keys": [r#"{"id":24}"#]})).await;
     assert_eq!(finish(&frontend, &erasure).await, json!(["copies", 5, 5]));
     assert_eq!(column(&rows(&frontend).await, "_offset"), json!([5, 6, 7, 8]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_with_a_field_outside_its_schema_is_not_taken_for_the_key_without_it() {
+    let frontend = start_with_table(json!({})).await;
+    let schema =
+        json!({"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; message Key { int32 id = 1; }"});
+    assert_eq!(frontend.register("t-key", &schema).await, Ok(1));
+    let keys: [&[u8]; 3] =
+        [b"\0\0\0\0\x01\0\x08\x18", b"\0\0\0\0\x01\0\x08\x18\x10\x01", b"\0\0\0\0\x01\0\x08\x18\x10\x02"];
+    let keys = keys.map(|key| BASE64_STANDARD.encode(key));
+    let records = keys.each_ref().map(|key| json!({"partition": 0, "key": key, "value": "e30="}));
+    frontend.post("/v1/topics/t/records?encoding=base64", json!({"records": records})).await.ok();
+    load(&frontend).await;
+
+    for (request, kept) in
+        [(json!({"keys": [r#"{"id":24}"#]}), json!([1, 2])), (json!({"keys_base64": [keys[1]]}), json!([2]))]
+    {
+        let erasure = start(&frontend, request).await;
+        assert_eq!(finish(&frontend, &erasure).await, json!(["copies", 1, 1]));
+        assert_eq!(column(&rows(&frontend).await, "_offset"), kept);
+    }
+    assert!(frontend.get(ERASURES).await.ok()["erasures"][0]["undecodable"].as_u64() > Some(0));
 }
 
 #[tokio::test(start_paused = true)]

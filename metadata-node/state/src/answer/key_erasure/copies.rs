@@ -4,6 +4,7 @@
 //! Design: `docs/dev/design/erasure.md`.
 
 use std::cell::OnceCell;
+use std::time::Duration;
 
 use carnax_core::id::{LogIndex, TopicId};
 use carnax_core::time::Timestamp;
@@ -45,6 +46,7 @@ impl<'a> Copies<'a> {
         let state = self.state;
         let KeyErasure { updated, copied_until, cut, .. } = *erasure;
         let precedes_stage = |time: Option<Timestamp>| time.is_some_and(|time| time <= updated);
+        let swept_until = erasure.last_search_since().unwrap_or(copied_until);
 
         // The order of the stages matters, because removing one copy can leave another. A merge that has read
         // the key can still commit its object, with dead bytes. Rewriting that leaves a dead object, and a
@@ -68,10 +70,10 @@ impl<'a> Copies<'a> {
             ],
             ErasureStage::Deletions => &[
                 (precedes_stage(self.oldest_death()), ErasureWait::DeadObjects),
-                (self.has_table_files(id, copied_until), ErasureWait::TableSweep),
+                (self.has_table_files(id, swept_until), ErasureWait::TableSweep),
                 (state.jobs.done_until <= copied_until, ErasureWait::Orphans),
                 (cut.is_some_and(|cut| self.backup_start < cut), ErasureWait::Backup),
-                (erasure.waits_for_last_search().is_some(), ErasureWait::Orphans),
+                (erasure.waits_for_last_search(), ErasureWait::Orphans),
             ],
         };
         waits.iter().find(|(applies, _)| *applies).map(|(_, wait)| *wait)
@@ -117,18 +119,19 @@ impl<'a> Copies<'a> {
 /// When the last copy is due for deletion, without the time that workers need.
 pub(super) fn expected_by(state: &State, erasure: &KeyErasure) -> Option<Timestamp> {
     let settings = &state.settings.typed;
-    if let Some(since) = erasure.waits_for_last_search() {
-        return Some(since.saturating_add(settings.orphan_scan_interval));
+    let has_tables = !state.tables.by_id.is_empty();
+    let sweeps =
+        if has_tables { settings.commit_deadline + 2 * settings.table_grace } else { Duration::ZERO };
+    if let Some(since) = erasure.last_search_since() {
+        return Some(since.saturating_add(settings.orphan_scan_interval.max(sweeps)));
     }
+
     let copied_until = match erasure.stage {
         ErasureStage::Log | ErasureStage::Table | ErasureStage::Done => return None,
         ErasureStage::Uploads => erasure.updated.saturating_add(settings.commit_deadline),
         ErasureStage::Rewrites | ErasureStage::Deletions => erasure.copied_until,
     };
-    let mut wait = (settings.erase_delay + settings.delete_grace)
-        .max(settings.orphan_age + settings.orphan_scan_interval);
-    if !state.tables.by_id.is_empty() {
-        wait = wait.max(settings.commit_deadline + 2 * settings.table_grace);
-    }
-    Some(copied_until.saturating_add(wait))
+    let rewrites = settings.erase_delay + settings.delete_grace;
+    let orphans = settings.orphan_age + settings.orphan_scan_interval;
+    Some(copied_until.saturating_add(rewrites.max(orphans).max(sweeps)))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use carnax_core::id::TableFileId;
 use carnax_core::name::SubjectName;
 use carnax_core::offset::Offset;
-use carnax_metadata_state::{Command, answer};
+use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::{
     CommitTable, CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, DropTable, MarkTable,
     PlanTable, RegisterSchema, ReportTable, SchemaFormat, SchemaGuid, SchemaReference, StoredSchema,
@@ -70,6 +70,7 @@ pub(crate) fn mark(draw: &Draw) -> Option<Command> {
         incarnation: job.incarnation,
         table: job.table,
         swept: job.sweep?.mark,
+        is_damaged: draw.level >= FeatureLevel::V0_7 && draw.chance(20),
     }))
 }
 

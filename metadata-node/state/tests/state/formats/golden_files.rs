@@ -219,6 +219,7 @@ fn examples_of_level_16() -> Vec<Example> {
             configured_token::golden().1,
             &["inherited_token"],
         ),
+        example("-damaged-table", tables::golden::damaged().0, tables::golden::damaged().1, &["is_damaged"]),
         example("-inline-rate", rate::golden().0, rate::golden().1, &["inline_usage", "inline_rate"]),
         example(
             "-transaction-waits",

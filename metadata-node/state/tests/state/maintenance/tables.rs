@@ -138,6 +138,7 @@ impl Fixture {
             incarnation: job.incarnation,
             table: job.table,
             swept,
+            is_damaged: false,
         }))
     }
 

@@ -5,7 +5,7 @@ use carnax_core::id::LogIndex;
 use carnax_metadata_state::{Command, Entry, FeatureLevel};
 use carnax_rpc::{CommitTable, DropTable, MarkTable, ReportTable, TableProgress, TableSchedule};
 
-use super::{Fixture, ON};
+use super::{Fixture, MINUTE, ON};
 use crate::support::{Cluster, INCARNATION, START, code, create, delete, topic_id, topic_ref};
 use crate::writer::{alter_settings, at};
 
@@ -43,7 +43,12 @@ pub(crate) fn entry() -> Entry {
         report(TableProgress::Working),
         report(TableProgress::Released),
         report(TableProgress::Failed),
-        Command::MarkTable(MarkTable { incarnation: INCARNATION, table, swept: LogIndex(7) }),
+        Command::MarkTable(MarkTable {
+            incarnation: INCARNATION,
+            table,
+            swept: LogIndex(7),
+            is_damaged: false,
+        }),
         alter_settings(&[("table.grace.ms", Some("1000"))]),
     ];
     let config = [
@@ -55,6 +60,26 @@ pub(crate) fn entry() -> Entry {
     ];
     commands.extend(config.map(|entry| create("t", topic_id(1), 1, &[entry])));
     Entry { level: FeatureLevel(12), log_time: at(START), commands }
+}
+
+/// A sweep that finds its table damaged, and the cluster after it.
+pub(crate) fn damaged() -> (Entry, Cluster) {
+    let mut fixture = Fixture::of_level(FeatureLevel::V0_7, &[ON]);
+    fixture.export(&[0, 0]);
+    fixture.cluster.now += 60 * MINUTE;
+
+    let job = fixture.job("a").unwrap();
+    let swept = job.sweep.unwrap().mark;
+    let command = Command::MarkTable(MarkTable {
+        incarnation: job.incarnation,
+        table: job.table,
+        swept,
+        is_damaged: true,
+    });
+    assert_eq!(command.level(), FeatureLevel::V0_7);
+    fixture.cluster.apply(command.clone()).unwrap();
+
+    (Entry { level: FeatureLevel::V0_7, log_time: fixture.now(), commands: vec![command] }, fixture.cluster)
 }
 
 /// Servers of version 0.5 would look for the file under another name, and those of version 0.6 would misread its time.
