@@ -25,17 +25,17 @@ class ByHand(Scenario):
 
     def outputs(self) -> None:
         """Terraform finds the state in its bucket."""
-        output = self.checkouts.run_block(block("docs/operate/aws.md#Names and state"), "a")
+        output = self.checkouts.run_block(block("operate/aws.md#Names and state"), "a")
         assert self.state("shop").outputs()["function_url"] in output, output
 
     def checked_plan(self) -> None:
         """A plan meets the constraints of AWS."""
-        output = self.checkouts.run_block(block("docs/operate/aws.md#Terraform alone", CLONE), MODULE)
+        output = self.checkouts.run_block(block("operate/aws.md#Terraform alone", CLONE), MODULE)
         assert "violations: 0" in output, output
 
     def first_token(self) -> None:
         """The caller of the function URL creates a token, which the public URL accepts."""
-        output = self.checkouts.run_block(block("docs/operate/aws.md#Endpoints"), MODULE)
+        output = self.checkouts.run_block(block("operate/aws.md#Endpoints"), MODULE)
         (token,) = re.findall(r"^carnax_\w+$", output, re.MULTILINE)
         url = self.state("shop").outputs()["public_url"]
         assert "orders" in self.checkouts.run_block(f"CARNAX_TOKEN={token} carnax topic list --endpoint {url}", MODULE)
@@ -46,14 +46,14 @@ class ByHand(Scenario):
         trust = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "arn:aws:iam::000000000000:root"}}
         iam.create_role(RoleName="analysts", AssumeRolePolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [trust]}))
 
-        self.checkouts.run_block(block("docs/operate/aws.md#Tables"), MODULE)
+        self.checkouts.run_block(block("operate/aws.md#Tables"), MODULE)
         policy = str(iam.get_role_policy(RoleName="analysts", PolicyName="carnax-tables")["PolicyDocument"])
         assert "s3:GetObject" in policy and "shop-log" in policy, policy
 
     def replaced_node(self) -> None:
         """The script gives only the first node a new machine."""
         before = self.state("shop").outputs()["metadata_instances"]
-        self.checkouts.run_block(block("docs/operate/aws.md#New versions", CLONE), MODULE)
+        self.checkouts.run_block(block("operate/aws.md#New versions", CLONE), MODULE)
 
         running = {instance["InstanceId"] for instance in self.cloud.instances()}
         assert len(running) == 3 and running & set(before.values()) == {before["2"], before["3"]}, (before, running)

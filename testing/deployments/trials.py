@@ -65,7 +65,7 @@ class Trials(Scenario):
 
         before = self.inventory()
         # `run` adds the program and the target.
-        command = block("docs/operate/trial.md#A trial on AWS", {"carnax-deploy trial aws": "trial", "eu-central-1": "us-east-1"}).strip()
+        command = block("operate/trial.md#A trial on AWS", {"carnax-deploy trial aws": "trial", "eu-central-1": "us-east-1"}).strip()
         output = self.run(f"{command} --report=report.md {options}", "user/none", fails=fails, until=until)
         report = (folder / "report.md").read_text()
         assert self.inventory() == before, self.inventory() ^ before

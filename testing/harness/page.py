@@ -106,10 +106,10 @@ def named_blocks(path: str, page: str, language: str) -> dict[str, str]:
 def block(name: str, places: Mapping[str, str] | None = None, language: str = "sh") -> str:
     """The code of a block, with the places of a test instead of the examples. Write the name as one literal, so that unread.py finds it.
 
-    Each example must occur, because a command that kept its own could reach another machine.
+    The file in the name is relative to the manual. Each example must occur, or a command could reach another machine.
     """
     path = name.partition("#")[0]
-    code = named_blocks(path, (ROOT / path).read_text(), language)[name]
+    code = named_blocks(path, (ROOT / "docs" / path).read_text(), language)[name]
     for example, place in (places or {}).items():
         assert example in code, f"{name} lacks {example}"
         code = code.replace(example, place)

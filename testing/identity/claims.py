@@ -67,7 +67,7 @@ class Claims:
         assert result.returncode == 0 and all(text in result.stdout for text in expected), result
         file.write_text(token)
         variables = {"PATH": f"{self.cluster.programs}:{os.environ['PATH']}", "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}"}
-        code = block("docs/security/identity.md#Why a token is refused")
+        code = block("security/identity.md#Why a token is refused")
         assert terminal.run_block(code, self.cluster.folder, variables | {"CARNAX_TOKEN": TOKEN}) == result.stdout
 
         created = self.frontend.call("POST", "/v1/tokens", {"grants": [{"operations": ["describe"], "cluster": True}]})["token"]

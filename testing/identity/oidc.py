@@ -44,7 +44,7 @@ class SingleSignOn:
             cluster.carnax("topic", "create", topic, "--partitions", "1")
         # For commands of the manual. The folder gets a program that opens the browser.
         self.path = f"{cluster.folder}:{cluster.programs}:{os.environ['PATH']}"
-        grant, self.login = block("docs/security/identity.md#Sign in people", {"carnax login": "carnax login --port 0"}).split("\n", 1)
+        grant, self.login = block("security/identity.md#Sign in people", {"carnax login": "carnax login --port 0"}).split("\n", 1)
         administrator = {"PATH": self.path, "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}", "CARNAX_TOKEN": TOKEN}
         terminal.run_block(grant, cluster.folder, administrator)
         cluster.carnax("acl", "add", "Group:payments", "group:group/pay.*")

@@ -15,7 +15,7 @@ IMAGE = {"REGISTRY/carnax:VERSION": f"{REGISTRY}/carnax:{VERSION}"}
 
 def preamble() -> str:
     """What all commands assume, with the chart of this build."""
-    return page.block("docs/operate/kubernetes.md#Kubernetes", {"CHART=infra/chart": f"CHART=carnax-{VERSION}.tgz"})
+    return page.block("operate/kubernetes.md#Kubernetes", {"CHART=infra/chart": f"CHART=carnax-{VERSION}.tgz"})
 
 
 def change(arguments: str) -> str:

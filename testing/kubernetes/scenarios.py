@@ -45,14 +45,14 @@ def chart() -> None:
     load.check()
 
     before = voters()
-    follow("docs/operate/kubernetes.md#A lost volume")
+    follow("operate/kubernetes.md#A lost volume")
     assert len(voters()) == 5 and [address for address, node in voters().items() if before[address] != node] == ["metadata-1.metadata:7001"]
     load.check()
     shrink()
     load.check()
 
     first = max(0, len(load.acknowledged) - BACKUP_RECORDS)
-    follow("docs/operate/kubernetes.md#Restore")
+    follow("operate/kubernetes.md#Restore")
     print(pathlib.Path("restore-report.txt").read_text())
     load.check(range(first, load.sent))
     assert len(voters()) == 3
@@ -79,10 +79,10 @@ def upgrade() -> None:
     print("Generated manifests with the former kustomization.yaml")
     load.check()
     pathlib.Path("values.yaml").write_text(json.dumps(VALUES))
-    for name in ("docs/operate/chart.md#From manifests to the chart", "docs/operate/kubernetes.md#Upgrade"):
+    for name in ("operate/chart.md#From manifests to the chart", "operate/kubernetes.md#Upgrade"):
         follow(name, {"RUNNING_VERSION": "0.3.0"})
         load.check()
-    follow("docs/operate/chart.md#Turning on TLS")
+    follow("operate/chart.md#Turning on TLS")
     load.check()
     assert {pod["spec"]["containers"][0]["image"].split(":")[1] for pod in get("pods")["items"]} == {VERSION}
     assert status()["feature_level"] > 12 and voters() == before
@@ -94,8 +94,8 @@ def identity() -> None:
     """Also has the options for zones, autoscaling and mirrors."""
     install(frontend={"cpu": "100m", "zones": [ZONE], "autoscaling": {"enabled": True}})
     run("kubectl create namespace shop && carnax topic create visits --partitions 1")
-    follow("docs/operate/chart.md#Service accounts of clients")
-    pod = block("docs/operate/chart.md#Service accounts of clients", IMAGE, "yaml")
+    follow("operate/chart.md#Service accounts of clients")
+    pod = block("operate/chart.md#Service accounts of clients", IMAGE, "yaml")
     run("kubectl create -f - && kubectl -n shop wait --for condition=Ready pod/visits", pod)
     in_pod = "kubectl -n shop exec visits --"
     token = run(f"{in_pod} cat /etc/carnax/token | tee first-token")
@@ -121,14 +121,14 @@ def identity() -> None:
 
 def manifests() -> None:
     prepare_manifests("infra/kubernetes/tls")
-    follow("docs/operate/chart.md#Plain manifests")
+    follow("operate/chart.md#Plain manifests")
     run(READY)
     connect()
     load = start_load()
     wait_for("records in the backup", lambda: len(load.acknowledged) > BACKUP_RECORDS + 30)
     first = len(load.acknowledged) - BACKUP_RECORDS
     run(r"cp -R infra/kubernetes/tls restoring && sed -i 's/# \(- restore\|replicas\)/\1/' restoring/kustomization.yaml")
-    script = block("docs/operate/kubernetes.md#Restore").replace("change --set restore.enabled=true", "kubectl apply -k restoring")
+    script = block("operate/kubernetes.md#Restore").replace("change --set restore.enabled=true", "kubectl apply -k restoring")
     run(script.replace("change --set restore.enabled=false --wait", f"kubectl apply -k infra/kubernetes/tls && {READY}"))
     print("Restore")
     load.check(range(first, load.sent))
@@ -137,7 +137,7 @@ def manifests() -> None:
 
 def install(**values: object) -> None:
     pathlib.Path("values.yaml").write_text(json.dumps(VALUES | values))
-    follow("docs/operate/kubernetes.md#Install")
+    follow("operate/kubernetes.md#Install")
     labelled = attempt("kubectl label namespace carnax pod-security.kubernetes.io/enforce=restricted")
     assert labelled.returncode == 0 and not labelled.stderr, labelled.stderr
     connect()
@@ -155,7 +155,7 @@ def connect() -> None:
     with subprocess.Popen(["kubectl", "port-forward", "service/carnax", "8080"], stdout=subprocess.PIPE) as forward:
         try:
             assert forward.stdout and forward.stdout.readline()
-            follow("docs/operate/kubernetes.md#Connect")
+            follow("operate/kubernetes.md#Connect")
         finally:
             forward.kill()
     # A forwarded port would end with its pod.
@@ -191,7 +191,7 @@ def grow() -> None:
     wait_for("two learners", lambda: len(status()["nodes"]) == 5)
     refused("kubectl wait --for condition=Ready pod/metadata-4 --timeout 12s", "timed out")
     assert get("pdb/metadata")["status"]["disruptionsAllowed"] == 0, "learners do not count"
-    follow("docs/operate/kubernetes.md#Five metadata nodes")
+    follow("operate/kubernetes.md#Five metadata nodes")
     run("kubectl wait pdb/metadata --for jsonpath={.status.disruptionsAllowed}=2")
     assert len(voters()) == 5 and run(secrets) == before
 

@@ -26,7 +26,7 @@ def standby() -> None:
     load.check()
     promote(WEST, load)
 
-    way_back = block("docs/operate/kubernetes.md#Standby#3", {"s3://carnax-west/prod": WEST_BUCKET, "us-west-2": "us-east-1"})
+    way_back = block("operate/kubernetes.md#Standby#3", {"s3://carnax-west/prod": WEST_BUCKET, "us-west-2": "us-east-1"})
     run_in(EAST, f"kubectl create secret generic primary-store {STORE_KEYS}\n{way_back}")
     promote(EAST, load)
     load.stop()
@@ -49,14 +49,14 @@ def install_follower() -> None:
         kubectl create secret generic primary-store {STORE_KEYS}
         kubectl create secret generic shared-token --from-literal=token="$CARNAX_TOKEN"
     """
-    run_in(WEST, block("docs/operate/kubernetes.md#Install", {"helm install": f"{secrets}helm install"}))
+    run_in(WEST, block("operate/kubernetes.md#Install", {"helm install": f"{secrets}helm install"}))
     run(r"kubectl get configmap carnax-ca -o jsonpath='{.data.ca\.crt}' >>ca.pem")
 
 
 def promote(namespace: str, load: Load) -> None:
     run_in(namespace, "kubectl rollout status deployment/standby --timeout 5m")
-    wait_for("the first copy", lambda: attempt("sleep 2; " + block("docs/operate/kubernetes.md#Standby")).returncode == 0)
-    run_in(namespace, block("docs/operate/kubernetes.md#Standby#2"))
+    wait_for("the first copy", lambda: attempt("sleep 2; " + block("operate/kubernetes.md#Standby")).returncode == 0)
+    run_in(namespace, block("operate/kubernetes.md#Standby#2"))
     print(pathlib.Path("promotion-report.txt").read_text())
 
     os.environ["CARNAX_ENDPOINT"] = f"https://carnax.{namespace}.svc:8080"

@@ -65,7 +65,7 @@ def check_installation(debian: str) -> None:
 
 def check_image(debian: str) -> None:
     base_image(debian)
-    build, start = block("docs/operate/deployment.md#Containers", {"docker ": "podman "}).splitlines()
+    build, start = block("operate/deployment.md#Containers", {"docker ": "podman "}).splitlines()
     start = start.replace(" run ", " run --detach --name dev ")
     run(build.replace(" build ", f" build --build-arg DEBIAN={debian} "))
     run("podman run --rm carnax:local demo")
@@ -98,7 +98,7 @@ def check_compose() -> None:
     threading.Thread(target=run_health_checks, daemon=True).start()
 
     try:
-        run(block("docs/operate/deployment.md#Compose", {"docker compose": "docker-compose"}))
+        run(block("operate/deployment.md#Compose", {"docker compose": "docker-compose"}))
         check_table(copies=1)
         run(f"{COMPOSE} down && {COMPOSE} up --wait && kcat -P -b 127.0.0.1:9091 -t flights -l {FLIGHTS}")
         check_table(copies=2)
@@ -114,7 +114,7 @@ def check_table(copies: int) -> None:
             package = importlib.resources.files(f"duckdb_extension_{name}")
             database.load_extension(f"{package}/extensions/v{duckdb.__version__}/{name}.duckdb_extension")
         expected = database.execute(f"SELECT origin, {copies} * count(*) FROM '{FLIGHTS}' GROUP BY origin").fetchall()
-        actual = database.execute(block("docs/operate/deployment.md#Compose", language="sql")).fetchall()
+        actual = database.execute(block("operate/deployment.md#Compose", language="sql")).fetchall()
     assert sorted(actual) == sorted(expected), actual
 
 

@@ -169,7 +169,7 @@ class Cluster:
 
     def set_up(self):
         """Runs the commands of the manual in the root folder of the user's system."""
-        code = block("docs/operate/deployment.md#Your own machines", {"https://s3.example.com": S3_ENDPOINT})
+        code = block("operate/deployment.md#Your own machines", {"https://s3.example.com": S3_ENDPOINT})
         processes = {f"first_{name.replace('-', '_')}": machine.children()[0] for name, machine in self.machines.items()}
         terminal.run_block(WITHOUT_SSH + code, self.folder / "system", {"PATH": os.environ["PATH"], **processes}, INSTALL_SECONDS)
 
@@ -268,7 +268,7 @@ def start_standby(machine):
     with open(machine.disk / "etc/carnax/standby.env", "a") as settings:
         settings.writelines(f"{name}={value}\n" for name, value in {**stores, **keys, "AWS_ENDPOINT_URL_S3": S3_ENDPOINT}.items())
 
-    start, status = block("docs/operate/deployment.md#Standby follower").splitlines()
+    start, status = block("operate/deployment.md#Standby follower").splitlines()
     machine.run("sh", "-c", start)
     wait_for("first copy of the standby", lambda: "everything up to" in machine.ask("sh", "-c", status))
 

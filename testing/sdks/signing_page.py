@@ -39,10 +39,10 @@ def main(programs: pathlib.Path) -> None:
             assert "orders" in output and not gateway.unsigned, output
             assert {signed[:3] for signed in gateway.signed} == {("KEY", "eu-central-1", "lambda")}, gateway.signed
 
-        list_topics(block("docs/serverless/signing.md#Signing requests for AWS", places))
-        list_topics(block("docs/serverless/signing.md#curl", places))
+        list_topics(block("serverless/signing.md#Signing requests for AWS", places))
+        list_topics(block("serverless/signing.md#curl", places))
 
-        start, request = block("docs/serverless/signing.md#The console, curl and query engines", places).splitlines()
+        start, request = block("serverless/signing.md#The console, curl and query engines", places).splitlines()
         proxy = terminal.start_block("proxy", f"{start} --listen 127.0.0.1:0", cluster.folder, dict(environment))
         cluster.clients.append(proxy)
         address = wait_for("the start of the proxy", lambda: re.search(r"http://(\S+)/console", proxy.log.read_text()))[1]

@@ -67,7 +67,7 @@ class Shop:
         return summary[:5]
 
     def compare_all(self) -> Any:
-        return self.compare(block("docs/tables/compare.md#Run a comparison"))
+        return self.compare(block("tables/compare.md#Run a comparison"))
 
     def condition(self) -> str:
         return str(self.deployment.describe(TOPIC)["condition"]["state"])
@@ -89,14 +89,14 @@ def repairs(deployment: Deployment) -> str:
 
 
 def declaration(shop: Shop) -> None:
-    shop.run(block("docs/tables/repair.md#Declare a migration"))
+    shop.run(block("tables/repair.md#Declare a migration"))
     shop.send("u", f"id = {KEY_STEP}")
     shop.expect_equal(ROWS)
 
 
 def confirmation(shop: Shop) -> None:
     """The comments of the block name the migrations."""
-    code = block("docs/tables/repair.md#Confirm a new column")
+    code = block("tables/repair.md#Confirm a new column")
     for line in code.splitlines():
         shop.source.database.execute(f"ALTER TABLE orders {line.partition('# ')[2]}")
     shop.send("u", f"id = {KEY_STEP}")
@@ -111,12 +111,12 @@ def removal(shop: Shop) -> None:
     shop.source.database.execute(f"DELETE FROM orders WHERE id <= {REMOVED * KEY_STEP}")
     with_extra_rows = ("different", ROWS - REMOVED, 0, REMOVED, 0)
     assert (result := shop.compare_all()) == with_extra_rows, result
-    assert (result := shop.compare(block("docs/tables/compare.md#A range of keys"))) == ("equal for these keys", 100, 0, 0, 0), result
+    assert (result := shop.compare(block("tables/compare.md#A range of keys"))) == ("equal for these keys", 100, 0, 0, 0), result
 
     shop.run(f"carnax table repair {TOPIC} --begin")
     shop.send("r", "true")
-    shop.run(block("docs/tables/repair.md#Confirm a removal"))
+    shop.run(block("tables/repair.md#Confirm a removal"))
     shop.expect_equal(ROWS - REMOVED)
 
-    shop.run(block("docs/tables/repair.md#Undo a repair"))
+    shop.run(block("tables/repair.md#Undo a repair"))
     assert (result := shop.compare_all()) == with_extra_rows and shop.condition() == "uncertain", result

@@ -74,25 +74,25 @@ def receive(sqs: Any, queue: str) -> str:
 
 def follow_settings(reader: Reader) -> None:
     start_dev(reader)
-    reader.run_block(block("docs/concepts.md#Small appends"))
+    reader.run_block(block("concepts.md#Small appends"))
     assert query(reader, "topic describe orders")["config"]["append.durability"] == "quorum"
 
     pause = f"delete.paused.until.ms={int(time.time() + 3600) * 1000}"
     assert pause in reader.run_block(f"carnax cluster settings {pause}")
-    reader.run_block(block("docs/operate/clocks.md#A local folder"))
+    reader.run_block(block("operate/clocks.md#A local folder"))
     assert "delete.paused.until.ms=0\n" in reader.run_block("carnax cluster settings")
 
 
 def follow_permissions(reader: Reader) -> None:
     start_dev(reader)
-    reader.run_block(block("docs/security/iam.md#IAM callers"))
+    reader.run_block(block("security/iam.md#IAM callers"))
     role = "arn:aws:iam::123456789012:role/billing"
     assert reader.run_block(f"carnax acl explain User:{role} Write topic/orders").startswith("allowed")
     user = query(reader, "user list")
     assert user["name"] == role and user["quotas"] == {"produce_requests_per_second": 100}, user
 
     reader.environment["CARNAX_TOKEN"] = query(reader, "token create --grant admin")["token"]
-    (token,) = re.findall(r"^carnax_\w+$", reader.run_block(block("docs/moving/mirrormaker.md#Configuration")), re.MULTILINE)
+    (token,) = re.findall(r"^carnax_\w+$", reader.run_block(block("moving/mirrormaker.md#Configuration")), re.MULTILINE)
     reader.environment["CARNAX_TOKEN"] = token
     reader.run_block("carnax topic create heartbeats; echo copied | carnax produce heartbeats")
     assert "copied\n" in reader.run_block("carnax consume heartbeats --group billing --from earliest --until-end")
@@ -102,12 +102,12 @@ def follow_jobs(reader: Reader) -> None:
     start_dev(reader)
     reader.run_block("carnax topic create results; carnax queue create work --partitions 1; printf '%s\\n' first second | carnax produce work")
     places = {"RECEIPT": query(reader, "queue receive work --max 1")["receipt"], HTTP: str(reader.ports[HTTP])}
-    reader.run_block(block("docs/queues/workers.md#Exactly-once results", places))
+    reader.run_block(block("queues/workers.md#Exactly-once results", places))
     assert reader.run_block("carnax consume results") == "done\n"
     assert query(reader, "queue describe work")["totals"]["acknowledged"] == 1
 
     reader.run_block(f"carnax queue settle work --reject {query(reader, 'queue receive work')['receipt']} --error 'no such mailbox'")
-    assert "no such mailbox" in reader.run_block(block("docs/operate/runbooks.md#Dead jobs", {"QUEUE": "work"}))
+    assert "no such mailbox" in reader.run_block(block("operate/runbooks.md#Dead jobs", {"QUEUE": "work"}))
     assert query(reader, "queue describe work")["counts"]["dead"] == 0 and query(reader, "queue receive work")["value"] == "second"
 
 
@@ -117,7 +117,7 @@ def follow_columns(reader: Reader) -> None:
 
     start_dev(reader)
     reader.run_block("for topic in orders flights; do carnax topic create $topic --config table.mode=columns; done")
-    reader.run_block(block("docs/tables/columns.md#Declaring a type"))
+    reader.run_block(block("tables/columns.md#Declaring a type"))
     order = {"price": 12.5, "zip": 1067, "paid": 1767225600000, "customer": {"born": "1990-01-02"}}
     # Only a schema makes a struct of the customer.
     schema = {"type": "object", "properties": {"customer": {"type": "object", "properties": {"born": {"type": "string"}}}}}
@@ -130,7 +130,7 @@ def follow_columns(reader: Reader) -> None:
     reader.run_block(f"carnax produce flights --file {ROOT}/cli/samples/flights.ndjson")
     export(reader, "flights")
     assert types("flights")["flight"] == "long"
-    reader.run_block(block("docs/tables/columns.md#Rewrites and partitions"))
+    reader.run_block(block("tables/columns.md#Rewrites and partitions"))
     assert types("flights")["flight"] == "string" and query(reader, "table describe flights")["rows"] == 2000
 
 
@@ -144,18 +144,18 @@ def follow_imports(reader: Reader) -> None:
     token = query(old, "token create --grant admin")["token"]
 
     places = {"https://registry.example.com": f"{old.environment['CARNAX_ENDPOINT']}/registry", "password": token}
-    reader.run_block(block("docs/schemas/using.md#Moving from another registry", places))
+    reader.run_block(block("schemas/using.md#Moving from another registry", places))
     assert reader.run_block("carnax schema list") == old.run_block("carnax schema list")
 
     old.run_block("carnax topic create orders; echo first | carnax produce orders; carnax consume orders --group billing --until-end")
     old.run_block("echo second | carnax produce orders")
-    old.run_block(block("docs/operate/clocks.md#Going back to the right time", {"http://new:8080": reader.environment["CARNAX_ENDPOINT"]}))
+    old.run_block(block("operate/clocks.md#Going back to the right time", {"http://new:8080": reader.environment["CARNAX_ENDPOINT"]}))
     assert reader.run_block("carnax consume orders") == "first\nsecond\n"
     assert reader.run_block("carnax consume orders --group billing --until-end 2>/dev/null") == "second\n"
 
 
 def follow_bucket(reader: Reader) -> None:
-    start_dev(reader, block("docs/operate/object-stores.md#A development server on a bucket", {"s3://my-bucket": start_bucket(reader)}))
+    start_dev(reader, block("operate/object-stores.md#A development server on a bucket", {"s3://my-bucket": start_bucket(reader)}))
     reader.run_block("carnax topic create orders; echo hat | carnax produce orders")
     assert reader.run_block("carnax consume orders") == "hat\n"
     assert not list(reader.folder.glob("data/objects/**/*")), "the records are in the folder"
@@ -167,8 +167,8 @@ def follow_wake_ups(reader: Reader) -> None:
     start_dev(reader)
     reader.run_block("carnax topic create flights; carnax topic create jobs; carnax queue create work --topic jobs")
 
-    reader.run_block(block("docs/serverless/wake-ups.md#Starting Lambda functions", {SQS: sqs.meta.endpoint_url}))
-    reader.run_block(block("docs/serverless/wake-ups.md#Lambda functions as workers", {SQS: sqs.meta.endpoint_url}))
+    reader.run_block(block("serverless/wake-ups.md#Starting Lambda functions", {SQS: sqs.meta.endpoint_url}))
+    reader.run_block(block("serverless/wake-ups.md#Lambda functions as workers", {SQS: sqs.meta.endpoint_url}))
     reader.run_block("echo one | carnax produce flights; echo one | carnax produce jobs")
     assert json.loads(receive(sqs, grown))["wakeup"] == "count" and json.loads(receive(sqs, worker))["wakeup"] == "work"
 
@@ -180,7 +180,7 @@ def follow_ingest(reader: Reader) -> None:
     reader.cleanup.enter_context(cluster).start(store_options=cluster.folder_store())
     cluster.carnax("topic", "create", "orders")
 
-    code = block("docs/serverless/sqs.md#Storing SQS messages", {SQS: sqs.meta.endpoint_url})
+    code = block("serverless/sqs.md#Storing SQS messages", {SQS: sqs.meta.endpoint_url})
     cluster.clients.append(terminal.start_block("ingest", code, reader.folder, reader.environment | cluster.settings | {"nodes": cluster.metadata}))
     for body in ['{"customer":"ada"}', "no customer"]:
         sqs.send_message(QueueUrl=orders, MessageBody=body)
@@ -192,7 +192,7 @@ def follow_function(reader: Reader) -> None:
     """The script gets the program of this build instead of compiling it again."""
     reader.environment |= {"PROGRAM": str(reader.programs / "carnax-woken-consumer"), "CARGO_TARGET_DIR": str(reader.folder / "target")}
     (reader.folder / "infra").symlink_to(ROOT / "infra")
-    output = reader.run_block(block("docs/serverless/wake-ups.md#Serverless consumers"))
+    output = reader.run_block(block("serverless/wake-ups.md#Serverless consumers"))
     with zipfile.ZipFile(output.split()[0]) as package:
         assert "bootstrap" in package.namelist() and "carnax-woken-consumer" in output, output
 
@@ -214,16 +214,16 @@ def follow_glue(reader: Reader) -> None:
     add_table(reader, "flights", "delete")
     add_table(reader, "shop.public.orders", "compact")
 
-    reader.run_block(block("docs/tables/glue.md#Publish"))
+    reader.run_block(block("tables/glue.md#Publish"))
     assert locations().keys() == {"flights"}, locations()
-    reader.run_block(block("docs/tables/glue.md#Tables with keys"))
+    reader.run_block(block("tables/glue.md#Tables with keys"))
     assert locations().keys() == {"flights", "shop_public_orders"}, locations()
 
     promoted = another(reader)
     promoted.environment = reader.environment | promoted.environment
     start_dev(promoted, f"carnax dev --dir data --object-store {bucket}/promoted")
     add_table(promoted, "flights", "delete")
-    promoted.run_block(block("docs/tables/glue.md#Fail-overs and restores", {"s3://former-bucket/log": f"{bucket}/former"}))
+    promoted.run_block(block("tables/glue.md#Fail-overs and restores", {"s3://former-bucket/log": f"{bucket}/former"}))
     stores = {name: location.partition("/tables/")[0] for name, location in locations().items()}
     assert stores == {"flights": f"{bucket}/promoted", "shop_public_orders": f"{bucket}/former"}, stores
 
@@ -233,7 +233,7 @@ def follow_typescript(reader: Reader) -> None:
     start_dev(reader)
     folder = shutil.copytree(ROOT / "sdk/typescript", reader.folder / "typescript", ignore=shutil.ignore_patterns("node_modules", "dist"))
     settings = os.environ | {"CARNAX_ENDPOINT": reader.environment["CARNAX_ENDPOINT"], "PORT": str(reader.ports[WEB])}
-    chat = terminal.start_block("chat", block("docs/log/typescript.md#TypeScript"), folder, settings)
+    chat = terminal.start_block("chat", block("log/typescript.md#TypeScript"), folder, settings)
     reader.cleanup.callback(chat.kill)
 
     url = f"http://127.0.0.1:{reader.ports[WEB]}"
@@ -245,7 +245,7 @@ def follow_archive(reader: Reader) -> None:
     """Here, the first argument is the folder with the files of a release."""
     (archive,) = reader.programs.glob("*-linux.tar.gz")
     (reader.folder / archive.name).symlink_to(archive)
-    reader.run_block(block("docs/getting-started.md#Install#2", {"x86_64-linux": f"{archive.name.split('-')[-2]}-linux"}))
+    reader.run_block(block("getting-started.md#Install#2", {"x86_64-linux": f"{archive.name.split('-')[-2]}-linux"}))
     assert reader.run_block("command -v carnax").startswith(str(reader.folder))
 
 

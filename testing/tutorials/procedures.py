@@ -68,7 +68,7 @@ class Operator:
 
 
 def manual(name: str) -> str:
-    return read(f"{ROOT}/{name}")
+    return read(f"{ROOT}/docs/{name}")
 
 
 def variables(cluster: Cluster) -> dict[str, str]:
@@ -105,7 +105,7 @@ def check_record(cluster: Cluster) -> None:
 
 def follow_backup(cluster: Cluster) -> None:
     start_with_record(cluster, "carnax/prod")
-    operator = Operator(cluster, manual("docs/operate/backup.md"), {})
+    operator = Operator(cluster, manual("operate/backup.md"), {})
     operator.run_before("carnax-metadata-node restore --object-store")
 
     for node in cluster.nodes:
@@ -135,7 +135,7 @@ def follow_undo(cluster: Cluster) -> None:
             "http://prod:8080": endpoint(cluster),
         }
         store = bucket(cluster, "carnax/copy")
-        operator = Operator(cluster, manual("docs/operate/undo.md#Restoring into another place"), names)
+        operator = Operator(cluster, manual("operate/undo.md#Restoring into another place"), names)
         operator.run_before("carnax --endpoint")
 
         copy.start(store_options=store)
@@ -150,7 +150,7 @@ def follow_copy(cluster: Cluster) -> None:
     with new_cluster(cluster.programs, nodes=1) as new:
         new.start(store_options=new.folder_store())
         names = {"http://old:8080": endpoint(cluster), "http://new:8080": endpoint(new)}
-        Operator(cluster, manual("docs/moving/copy-command.md"), names).run_rest()
+        Operator(cluster, manual("moving/copy-command.md"), names).run_rest()
         check_record(new)
 
 
@@ -174,7 +174,7 @@ def roles(cluster: Cluster) -> dict[str, str]:
 def follow_five_nodes(cluster: Cluster) -> None:
     start_with_record(cluster, "carnax/prod")
     fourth, fifth = start_nodes(cluster, ["node-4", "node-5"], in_bootstrap=True)
-    code = block("docs/operate/deployment.md#Five metadata nodes", {"node-4:7001": fourth, "node-5:7001": fifth})
+    code = block("operate/deployment.md#Five metadata nodes", {"node-4:7001": fourth, "node-5:7001": fifth})
     terminal.run_block(code, cluster.folder, variables(cluster))
     assert list(roles(cluster).values()) == ["voter"] * 5, roles(cluster)
 
@@ -185,7 +185,7 @@ def follow_five_nodes(cluster: Cluster) -> None:
 
 def follow_production(cluster: Cluster) -> None:
     """The nodes start as on the page about tokens. The cluster then passes the checklist."""
-    create, start = block("docs/security/tokens.md#Access tokens").splitlines()
+    create, start = block("security/tokens.md#Access tokens").splitlines()
     frontend = cluster.frontends[0]
     authority = cluster.require_tls()
     cluster.settings |= cluster.start_store([])
@@ -201,7 +201,7 @@ def follow_production(cluster: Cluster) -> None:
 
     environment |= {"CARNAX_ENDPOINT": f"https://{frontend.http_address}", "CARNAX_CA_FILE": str(authority), "CARNAX_TOKEN_FILE": str(token)}
     terminal.run_block("until carnax cluster status --check; do sleep 1; done", cluster.folder, environment)
-    code = block("docs/operate/checklist.md#Production checklist", {"s3://bucket/prefix": cluster.settings["CARNAX_OBJECT_STORE"]})
+    code = block("operate/checklist.md#Production checklist", {"s3://bucket/prefix": cluster.settings["CARNAX_OBJECT_STORE"]})
     output = terminal.run_block(code, cluster.folder, environment)
     assert "ok    administrators: " in output and "ok    object store of the frontends: " in output, output
 
@@ -210,7 +210,7 @@ def follow_replacement(cluster: Cluster) -> None:
     start_with_record(cluster, "carnax/prod")
     (address,) = start_nodes(cluster, ["node-4"], in_bootstrap=False)
 
-    Operator(cluster, manual("docs/operate/deployment.md#Replacing and adding metadata nodes"), {"node-4:7001": address}).run_rest()
+    Operator(cluster, manual("operate/deployment.md#Replacing and adding metadata nodes"), {"node-4:7001": address}).run_rest()
     nodes = cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["nodes"]
     assert len(nodes) == 3 and address in str(nodes), nodes
     check_record(cluster)
@@ -228,14 +228,14 @@ def follow_mirror(old: Cluster) -> None:
         new.frontends[0].arguments += ["--mirror-sources", str(sources)]
         new.start(store_options=new.folder_store())
 
-        Operator(new, manual("docs/moving/from-kafka.md"), {}).run_rest()
+        Operator(new, manual("moving/from-kafka.md"), {}).run_rest()
         check_record(new)
 
 
 def follow_move(cluster: Cluster) -> None:
     start_with_record(cluster, "old/prod")
     store = bucket(cluster, "new/prod")
-    operator = Operator(cluster, manual("docs/moving/another-bucket.md"), {})
+    operator = Operator(cluster, manual("moving/another-bucket.md"), {})
     operator.run_before("carnax-metadata-node standby follow")
     follower = operator.start_next()
     operator.run_before("mv ")
@@ -257,7 +257,7 @@ def follow_fail_over(east: Cluster, promotion: str) -> None:
     start_with_record(east, "carnax-east/prod")
     store = bucket(east, "carnax-west/prod")
     bucket(east, "carnax-west/drill")
-    sections = ["docs/moving/fail-over.md#Set up a standby", "docs/moving/fail-over.md#Watch it", "docs/moving/fail-over.md#Drill", promotion]
+    sections = ["moving/fail-over.md#Set up a standby", "moving/fail-over.md#Watch it", "moving/fail-over.md#Drill", promotion]
     page = "".join(map(manual, sections))
 
     with new_cluster(east.programs) as west:
@@ -278,8 +278,8 @@ def follow_fail_over(east: Cluster, promotion: str) -> None:
 
 def follow_first_cluster(programs: pathlib.Path) -> None:
     """The page starts these servers in its own shell. They get a loopback address of their own, so their ports can stay."""
-    script = block("docs/getting-started.md#A cluster on one machine", {"127.0.0.1": Loopback().add("machine")})
-    flights = [step.command for step in parse_task(manual("docs/getting-started.md#First records")) if isinstance(step, Command)]
+    script = block("getting-started.md#A cluster on one machine", {"127.0.0.1": Loopback().add("machine")})
+    flights = [step.command for step in parse_task(manual("getting-started.md#First records")) if isinstance(step, Command)]
     script = "\n".join([script, "kill -9 %1 %4", *flights])
 
     with tempfile.TemporaryDirectory(prefix="carnax-task-") as folder:
@@ -303,8 +303,8 @@ CASES: dict[str, Callable[[Cluster], None]] = {
     "production": follow_production,
     "mirror": follow_mirror,
     "move": follow_move,
-    "planned": lambda cluster: follow_fail_over(cluster, "docs/moving/fail-over.md#Planned fail-over"),
-    "forced": lambda cluster: follow_fail_over(cluster, "docs/moving/fail-over.md#When the region is gone"),
+    "planned": lambda cluster: follow_fail_over(cluster, "moving/fail-over.md#Planned fail-over"),
+    "forced": lambda cluster: follow_fail_over(cluster, "moving/fail-over.md#When the region is gone"),
 }
 
 

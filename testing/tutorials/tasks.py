@@ -37,7 +37,7 @@ def follow(page: str, reader: Reader) -> None:
     (reader.folder / "cli").symlink_to(ROOT / "cli")
     # On a terminal, curl shows no progress.
     (reader.folder / ".curlrc").write_text("no-progress-meter\n")
-    reader.start(block("docs/getting-started.md#First records"))
+    reader.start(block("getting-started.md#First records"))
     wait_for_url(f"{reader.environment['CARNAX_ENDPOINT']}/readyz")
 
     steps = parse_task(reader.with_ports(page.partition(CLUSTER_SECTION)[0]))

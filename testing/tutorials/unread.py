@@ -5,6 +5,7 @@ This does not prove that a test runs what it names.
 """
 
 import ast
+import os
 import re
 import sys
 from collections.abc import Collection, Iterable, Mapping
@@ -14,13 +15,13 @@ from tasks import task_pages
 
 # The blocks that no test can run, with the reason.
 NOT_RUNNABLE = {
-    "README.md#Build it": "builds the programs and runs the tests, which the tiers do themselves",
-    "docs/getting-started.md#Install": "builds the programs, which the suites get ready-made",
-    "docs/moving/mirrormaker.md#Configuration#2": "no package registry has MirrorMaker",
-    "docs/operate/aws.md#Endpoints#2": "logs in to a real instance; those of LocalStack are only records",
-    "docs/operate/aws.md#LocalStack": "needs the image of LocalStack and a Docker engine",
-    "docs/operate/monitoring.md#Logs and traces": "needs a second build of the servers, with other features",
-    "docs/operate/object-stores.md#IAM Identity Center": "signs in at AWS; the suite aws-profiles tests the profiles that result",
+    "../README.md#Build it": "builds the programs and runs the tests, which the tiers do themselves",
+    "getting-started.md#Install": "builds the programs, which the suites get ready-made",
+    "moving/mirrormaker.md#Configuration#2": "no package registry has MirrorMaker",
+    "operate/aws.md#Endpoints#2": "logs in to a real instance; those of LocalStack are only records",
+    "operate/aws.md#LocalStack": "needs the image of LocalStack and a Docker engine",
+    "operate/monitoring.md#Logs and traces": "needs a second build of the servers, with other features",
+    "operate/object-stores.md#IAM Identity Center": "signs in at AWS; the suite aws-profiles tests the profiles that result",
 }
 LANGUAGES = ["sh", "console"]
 # No test would read these.
@@ -68,19 +69,25 @@ def find(*patterns: str) -> list[str]:
     return sorted(str(file.relative_to(ROOT)) for pattern in patterns for file in ROOT.glob(pattern))
 
 
+def in_manual(path: str) -> str:
+    """Names are relative to the folder of the manual."""
+    return os.path.relpath(path, "docs")
+
+
 def tutorials() -> set[str]:
     """The pages and sections that a suite gives to main.py."""
     code = "".join((ROOT / file).read_text() for file in find("testing/suites/test_suites.py", "testing/sdks/run.sh"))
     arguments = " ".join(re.findall(r"tutorials/main\.py(.*)", code))
-    return {*find("docs/tutorials/*.md"), *re.findall(r'[\w/-]+\.md(?:#[^"]+)?', arguments)}
+    return set(map(in_manual, [*find("docs/tutorials/*.md"), *re.findall(r'[\w/-]+\.md(?:#[^"]+)?', arguments)]))
 
 
 def main() -> None:
     check_mistakes()
     paths = [path for path in find("README.md", "docs/**/*.md") if not path.startswith(("docs/dev/", "docs/reference/"))]
-    pages = {path: (ROOT / path).read_text() for path in paths}
-    names = strings(file for file in find("testing/**/*.py") if not file.endswith("/unread.py"))
-    followed = {"sh": tutorials(), "console": {*tutorials(), *task_pages(), *strings(["testing/tutorials/procedures.py"])}}
+    pages = {in_manual(path): (ROOT / path).read_text() for path in paths}
+    # test_suites.py names sections by their paths.
+    names = strings(file for file in find("testing/**/*.py") if not file.endswith(("/unread.py", "/test_suites.py")))
+    followed = {"sh": tutorials(), "console": {*tutorials(), *map(in_manual, task_pages()), *strings(["testing/tutorials/procedures.py"])}}
 
     if findings := check(pages, names, followed, NOT_RUNNABLE):
         sys.exit("\n".join([*findings, "Run each block with `block` of testing/harness/page.py, or give a reason in testing/tutorials/unread.py."]))
