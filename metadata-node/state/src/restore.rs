@@ -253,7 +253,7 @@ fn interrupt_producers(state: &mut State, at: Moment) {
     let topics: BTreeSet<_> = state.kafka_producers.by_topic().iter().map(|(topic, _)| *topic).collect();
     for id in topics {
         if let Some(topic) = state.topics.get_mut(id) {
-            topic.note_restore(at.time);
+            topic.note_restore(at);
         }
     }
 }

@@ -58,6 +58,8 @@ impl State {
             !self.kafka_producers.has_sent_nothing(stamp.producer, named, FeatureLevel::BATCH_LINKS)
         };
 
+        // Clients number their batches by the name of a topic.
+        let known = known.filter(|known| !topic.precedes_rename(slice.partition, known.newest_offset()));
         let linked = LinkedBatch {
             epoch: stamp.epoch,
             first: stamp.sequence.unsigned_abs(),

@@ -66,14 +66,15 @@ impl Topics {
     /// The name must be free.
     pub(crate) fn undelete(&mut self, id: TopicId, name: &TopicName, at: Moment) {
         let mut topic = Arc::unwrap_or_clone(self.take(id));
-        if topic.name != *name {
+        let is_renamed = topic.name != *name;
+        if is_renamed {
             topic.closed_before = topic.deletion.map(|deletion| deletion.time.saturating_add(CACHED_MAX));
         }
         let recent = self.deleted.iter().rev().take(SEARCHED_MAX).map(|(_, other)| *other);
         topic.namesakes =
             recent.filter(|other| self.by_id[other].name == *name).take(NAMESAKES_MAX).collect();
         if at.level >= FeatureLevel::SEQUENCES_FOLLOW_NAMES {
-            topic.note_undeletion(at.time);
+            topic.note_undeletion(at, is_renamed);
         }
         self.insert(id, Topic { name: name.clone(), deletion: None, ..topic });
     }

@@ -85,6 +85,10 @@ impl Sequences {
         &self.batches[NEWEST]
     }
 
+    pub(crate) fn newest_offset(&self) -> Offset {
+        Offset(self.newest().base_offset)
+    }
+
     /// The offset after the newest batch.
     pub(super) fn end(&self) -> Offset {
         let StoredBatch { base_offset, records, .. } = *self.newest();

@@ -212,7 +212,7 @@ fn examples_of_level_16() -> Vec<Example> {
             crate::key_placement::golden().1,
             &["strays", "stray_appends"],
         ),
-        example("-batch-links", links::golden().0, links::golden().1, &["kafka_batches"]),
+        example("-batch-links", links::golden().0, links::golden().1, &["kafka_batches", "ends_at_rename"]),
         example(
             "-site-token",
             configured_token::golden().0,

@@ -48,9 +48,10 @@ impl Client {
 
     pub(super) fn restore(&mut self) {
         let cluster = &mut self.writer.cluster;
+        let incarnation = Incarnation(answer::status(&cluster.state).incarnation.unwrap().0 + 1);
         let new = NewCluster {
-            cluster: ClusterId::from_parts(at(1), 2),
-            incarnation: Incarnation(2),
+            cluster: ClusterId::from_parts(at(1), incarnation.0.into()),
+            incarnation,
             voters_wanted: 1,
             address: "node:1".to_owned(),
             disk: 3,

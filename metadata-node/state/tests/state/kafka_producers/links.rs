@@ -52,6 +52,24 @@ impl Client {
         client
     }
 
+    /// Renames the topic, and waits until it accepts appends.
+    fn rename(&mut self) {
+        self.writer.cluster.delete("t").unwrap();
+        self.apply(undelete("t", topic_id(1), "new"));
+        self.writer.wait(HOUR);
+        self.writer.renew_session();
+    }
+
+    /// All batches have the same content.
+    fn send_as_java(&mut self, sequence: i32) -> String {
+        let state = &mut self.writer.cluster.state;
+        *state = read_snapshot(&snapshot_bytes(state)).unwrap();
+
+        let mut unit = linked(self.id, 1, sequence, 10, OLDEST);
+        unit.link = unit.link.map(|link| BatchLink { sends_ahead: true, ..link });
+        describe(self.writer.append(unit))
+    }
+
     /// Sends batches with a sequence, a content and a predecessor each.
     #[track_caller]
     fn expect(&mut self, topic: u128, batches: &[(i32, u32, Predecessor, &str)]) {
@@ -67,10 +85,12 @@ impl Client {
     }
 }
 
-/// A commit in columns, and a batch that has reused its numbers.
+/// A commit in columns, a batch that has reused its numbers, and a restore after a change of the name.
 pub(crate) fn golden() -> (Entry, Cluster) {
     let mut client = Client::with_links();
     client.expect(1, &[(2, 22, OLDEST, "accepted 3")]);
+    client.rename();
+    client.restore();
 
     let units = vec![linked(client.id, 1, 3, 13, Unknown), linked(client.id, 1, 4, 14, after(13))];
     (Entry { level: FeatureLevel::V0_7, ..entry_with(vec![units]) }, client.writer.cluster)
@@ -128,6 +148,27 @@ fn after_a_restore_or_an_undeletion_only_the_content_tells_a_retry() {
             client.expect(1, &[(first, 20, oldest, "accepted 3"), (first, 20, OLDEST, "duplicate 3")]);
             client.expect(1, &[(first + 2, 22, OLDEST, GAP), (first + 1, 21, after(20), "accepted 4")]);
         }
+    }
+}
+
+#[test]
+fn batches_under_a_former_name_make_no_batch_a_duplicate() {
+    for is_restored in [false, true] {
+        let mut client = Client::new(FeatureLevel::V0_7, 0);
+        for sequence in 0..10 {
+            assert_eq!(client.send_as_java(sequence), format!("accepted {sequence}"));
+        }
+        client.rename();
+        if is_restored {
+            client.restore();
+        }
+
+        for sequence in 0..12 {
+            assert_eq!(client.send_as_java(sequence), format!("accepted {}", 10 + sequence));
+        }
+
+        client.restore();
+        assert_eq!(client.send_as_java(11), "duplicate 21", "the batches under this name still count");
     }
 }
 
