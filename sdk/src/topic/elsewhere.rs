@@ -131,8 +131,8 @@ impl Scanner {
 
     fn found_in(&self, partition: PartitionIndex, own_end: Offset) -> RequestError {
         let detail = format!(
-            "the key belongs into partition {own}, but has records in partition {partition}: read them, append a tombstone there \
-             with the header {MOVED_TO_HEADER}={own}:{own_end}, and then append the current value by key; partitions were added, \
+            "the key belongs into partition {own}, but has records in partition {partition}: read them, append the current value \
+             by key, and then append a tombstone there with the header {MOVED_TO_HEADER}={own}:{own_end}; partitions were added, \
              or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)",
             own = self.partition
         );

@@ -273,7 +273,7 @@ test('a tombstone elsewhere stops a key, whatever its timestamp, until it is mov
   const tombstone = { key: 'a', value: null, partition: 1 - own, timestamp: 1_500_000_000_000 };
   for (const headers of [[], [['carnax-moved-to', `${own}:1`]]]) {
     await admin('POST', `${path}/records`, { records: [{ ...tombstone, headers }] });
-    await assert.rejects(topic.key('a').latest(), new RegExp(`carnax-moved-to=${own}:1,`));
+    await assert.rejects(topic.key('a').latest(), new RegExp(`carnax-moved-to=${own}:1;`));
   }
 
   // The stray record of another key ends what the cluster knows about the order.

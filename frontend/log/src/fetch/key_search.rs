@@ -351,8 +351,8 @@ fn parameters(partitions: &[PartitionIndex]) -> String {
 
 fn found_elsewhere(place: &KeyPlace, found: &[PartitionIndex], own_end: Offset) -> String {
     format!(
-        "the key has records outside of partition {own}, to which appends by key go: read them with {}, append a tombstone \
-         there with the header {MOVED_TO_HEADER}={own}:{own_end}, and then append the current value by key; partitions were \
+        "the key has records outside of partition {own}, to which appends by key go: read them with {}, append the current \
+         value by key, and then append a tombstone there with the header {MOVED_TO_HEADER}={own}:{own_end}; partitions were \
          added, or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)",
         parameters(found),
         own = place.partition

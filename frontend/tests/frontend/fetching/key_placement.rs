@@ -106,6 +106,27 @@ async fn a_key_that_returns_to_its_partition_does_not_skip_the_records_in_betwee
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_key_never_reads_as_empty_while_the_advice_is_followed() {
+    for frontend in [start().await, start_at_level_15().await] {
+        frontend.create_topic("t", 2).await;
+        let key = key_in(&[(0, 2)]);
+        append(&frontend, json!({"key": key, "value": "current", "partition": 1})).await;
+        let problem = frontend.get(&path(&key, "")).await.problem("conflict");
+        let advice =
+            "current value by key, and then append a tombstone there with the header carnax-moved-to=0:0;";
+        assert!(problem["detail"].as_str().unwrap().contains(advice), "{problem}");
+
+        append(&frontend, json!({"key": key, "value": "current"})).await;
+        assert_eq!(refusal(&frontend, &key, "").await, json!(["key_elsewhere", 1]));
+
+        let headers = json!([["carnax-moved-to", "0:0"]]);
+        append(&frontend, json!({"key": key, "value": null, "partition": 1, "headers": headers})).await;
+        assert_eq!(values(&frontend, &key, "").await, ["current"]);
+        frontend.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tombstone_in_another_partition_stops_reads_whatever_its_timestamp_until_the_key_is_moved() {
     for frontend in [start().await, start_at_level_15().await] {
         frontend.create_topic("t", 2).await;
@@ -113,7 +134,7 @@ async fn a_tombstone_in_another_partition_stops_reads_whatever_its_timestamp_unt
         append(&frontend, json!({"key": key, "value": "old", "timestamp": 2_000})).await;
         append(&frontend, json!({"key": key, "value": null, "timestamp": 1_000, "partition": 1})).await;
         let problem = frontend.get(&path(&key, "")).await.problem("conflict");
-        assert!(problem["detail"].as_str().unwrap().contains("carnax-moved-to=0:1,"), "{problem}");
+        assert!(problem["detail"].as_str().unwrap().contains("carnax-moved-to=0:1;"), "{problem}");
 
         let headers = json!([["carnax-moved-to", "0:1"]]);
         append(&frontend, json!({"key": key, "value": null, "partition": 1, "headers": headers})).await;

@@ -79,8 +79,8 @@ async def all_others(current: KeyPartition) -> dict[int, range]:
 
 def found_in(current: KeyPartition, index: int) -> CarnaxError:
     detail = (
-        f"the key belongs into partition {current.index}, but has records in partition {index}: read them, append a tombstone there "
-        f"with the header {MOVED_TO_HEADER}={current.index}:{current.offsets.stop}, and then append the current value by key; "
+        f"the key belongs into partition {current.index}, but has records in partition {index}: read them, append the current value "
+        f"by key, and then append a tombstone there with the header {MOVED_TO_HEADER}={current.index}:{current.offsets.stop}; "
         "partitions were added, or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)"
     )
     return CarnaxError({"code": "stale_routing", "detail": detail, "side_effects": "none", "partition": current.index})

@@ -241,7 +241,7 @@ async fn a_tombstone_elsewhere_stops_a_key_whatever_its_timestamp_until_it_is_mo
     for record in [early, tombstone.with_header("carnax-moved-to", "0:1")] {
         topic.append([record]).await.unwrap();
         let error = in_time(topic.key(&key).latest()).await.unwrap_err();
-        assert!(error.to_string().contains("carnax-moved-to=0:1,"), "{error}");
+        assert!(error.to_string().contains("carnax-moved-to=0:1;"), "{error}");
     }
 
     // A conditional append is not known to be newer, so only the header orders it.

@@ -91,8 +91,8 @@ function movedTo({ headers }: StoredRecord<unknown>, partition: number): number 
 
 function foundIn({ index, end }: KeyPartition<unknown>, partition: number): CarnaxError {
   const message =
-    `the key belongs into partition ${index}, but has records in partition ${partition}: read them, append a ` +
-    `tombstone there with the header ${MOVED_TO_HEADER}=${index}:${end}, and then append the current value by key; ` +
+    `the key belongs into partition ${index}, but has records in partition ${partition}: read them, append the ` +
+    `current value by key, and then append a tombstone there with the header ${MOVED_TO_HEADER}=${index}:${end}; ` +
     'partitions were added, or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)';
   return new CarnaxError(message, { code: 'stale_routing', facts: { partition: index } });
 }
