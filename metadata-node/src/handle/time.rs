@@ -138,9 +138,12 @@ impl Handle {
             // Neither lets the leader store a pause of deletions.
             self.disk_space().check()?;
             self.check_open(&self.raft().state().state)?;
-            if started.elapsed() >= STEP_TIMEOUT {
+
+            // A frontend would give up before a refusal that has waited, and report an unknown outcome.
+            let is_disputed = self.stamper().with(|clock, _| clock.dispute().is_some());
+            if is_disputed || self.findings().witness_failure.is_some() || started.elapsed() >= STEP_TIMEOUT {
                 let detail = "log time is behind, and waits for the metadata nodes and the object store to agree on the \
-                    time: retry; if this lasts, see `carnax cluster status`";
+                    time: retry; if this lasts, check their clocks, and see `carnax cluster status`";
                 return Err(Problem::new(ErrorCode::Unavailable, detail));
             }
             tokio::time::sleep(STEP_POLL).await;

@@ -159,7 +159,8 @@ async fn restart(cluster: &mut TestCluster, error: i64) {
 /// Checks that the leader stores no time, and that it says why.
 async fn assert_refuses_sessions(cluster: &TestCluster) {
     let leader = cluster.channel(cluster.leader().await);
-    let opened = leader.call(OpenSession { frontend: "test".to_owned() }, TIMEOUT).await;
+    // A frontend waits for little longer.
+    let opened = leader.call(OpenSession { frontend: "test".to_owned() }, Duration::from_secs(2)).await;
     let Err(CallError::Refused(problem)) = opened else { panic!("{opened:?}") };
     assert_eq!(problem.code, ErrorCode::Unavailable);
     assert!(problem.to_string().contains("carnax cluster status"), "{problem}");
