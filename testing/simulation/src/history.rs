@@ -275,6 +275,16 @@ pub(crate) struct CleanupRules {
     pub(crate) grace: Duration,
     /// Whether log time can be compared with simulated time. False if the clocks of several nodes are wrong.
     pub(crate) clocks_are_right: bool,
+    /// Whether the cluster may have taken its first time from clocks that were a few minutes behind. Nothing showed whether they
+    /// or the store were wrong, so its first records can expire early.
+    pub(crate) may_begin_late: bool,
+}
+
+impl CleanupRules {
+    /// Whether the age of a record in log time is its true age.
+    pub(crate) fn knows_ages(&self) -> bool {
+        self.clocks_are_right && !self.may_begin_late
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -416,6 +416,7 @@ impl Scenario {
             tombstones: TOMBSTONE_RETENTION,
             grace: GRACE,
             clocks_are_right: !self.has_clock_steps,
+            may_begin_late: false,
         }
     }
 

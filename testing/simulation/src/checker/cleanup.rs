@@ -152,7 +152,7 @@ pub(super) fn check_retention(history: &History, breaches: &mut Vec<Breach>) {
                 let skipped = skipped_offsets(history, fetch);
                 let removed = (0..log_start).filter(|offset| !skipped.contains(offset));
                 let mut removed = removed.filter_map(|offset| known.get(&(fetch.topic, offset)));
-                !history.rules.clocks_are_right || removed.all(|known| known.append.is_none_or(is_expired))
+                !history.rules.knows_ages() || removed.all(|known| known.append.is_none_or(is_expired))
             }
             (CleanupTopic::Expiring, Retention::Bytes(retained)) => {
                 // Skipped offsets are a batch without records, which counts like any other.
@@ -250,7 +250,7 @@ fn may_be_compacted(history: &History, known: &KnownRecords<'_>, fetch: &Cleanup
         unknown.filter(|append| !append.rejected && was_sent(append)).flat_map(|append| &append.records);
     let rules = &history.rules;
     let is_over = |append: &CleanupAppend| append.started.saturating_add(rules.tombstones) < fetch.ended;
-    let is_old_tombstone = record.value.is_none() && (!rules.clocks_are_right || append.is_none_or(is_over));
+    let is_old_tombstone = record.value.is_none() && (!rules.knows_ages() || append.is_none_or(is_over));
     has_newer_record || is_old_tombstone || unknown.any(|unknown| unknown.key == record.key)
 }
 

@@ -1,5 +1,6 @@
 //! Injects faults and recovers from them.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use carnax_metadata_node::{MemoryNodeDisk, Space};
@@ -17,6 +18,9 @@ pub(super) struct PendingRecovery {
     pub(super) at: Duration,
     pub(super) recovery: Recovery,
 }
+
+/// A cluster that starts with clocks so far behind its store accepts appends.
+const ACCEPTED_LATENESS_MILLIS: Range<i64> = 1..15 * 60_000;
 
 #[derive(Debug)]
 pub(super) enum Recovery {
@@ -84,6 +88,11 @@ impl Simulation<'_> {
             }
             Fault::StepClock { node, millis } => {
                 self.nodes[node].clock.set_skew(millis);
+
+                let mut history = self.recorder.lock();
+                history.rules.may_begin_late |= self.scenario.has_wrong_clocks()
+                    && ACCEPTED_LATENESS_MILLIS.contains(&-millis)
+                    && history.first_acknowledged_append().is_none();
                 ("clock steps", None)
             }
             Fault::LeapClock { .. } if now < self.next_leap => return,
