@@ -119,8 +119,9 @@ class Move:
 
         def is_ahead() -> bool:
             ends = places(lines([reader], "committed"))
-            copied = collections.Counter(partition for partition, _ in read(self.new, self.topic))
-            return all((partition, copied[partition] + 20) in ends for partition in range(PARTITIONS))
+            # Kafka clients get the ends of the source.
+            copied = self.new.frontends[0].call("GET", f"/v1/topics/{self.topic}")["partition_offsets"]
+            return all((partition, copied[partition]["high_watermark"] + 20) in ends for partition in range(PARTITIONS))
 
         wait_for("checkpoint beyond the copy", is_ahead)
         stop([reader])

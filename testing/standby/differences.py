@@ -82,6 +82,7 @@ FORCED: Allowed = {
     ],
     "open transactions are aborted, and their producers must start again": ["/v1/transactions*"],
     "the lost tail has a topic": fields("/v1/cluster", "metadata.topics", "metadata.partitions"),
+    "the lost tail can have small appends; those of the other topics are compared": fields("/v1/usage/small-appends", "total.*"),
 }
 
 

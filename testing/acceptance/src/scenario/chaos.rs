@@ -239,15 +239,17 @@ impl Chaos {
         Ok(())
     }
 
-    /// Waits until all servers are ready.
+    /// Waits until all servers are ready. A node whose disk was full may exit only now.
     async fn recover(&mut self) -> Result<()> {
-        wait::until("all nodes are voters again", async || {
+        wait::until("all nodes are voters again, and all servers are ready", async || {
             self.start_stopped()?;
-            let voters = tokio::time::timeout(Duration::from_secs(5), self.cluster.wait_for_voters()).await;
-            Ok(voters.ok().and_then(Result::ok).map(drop))
+            let recovery = async {
+                self.cluster.wait_for_voters().await?;
+                self.cluster.wait_ready().await
+            };
+            Ok(tokio::time::timeout(Duration::from_secs(5), recovery).await.ok().and_then(Result::ok))
         })
-        .await?;
-        self.cluster.wait_ready().await
+        .await
     }
 
     /// Restarts a node with an empty disk. The other two nodes must replace it with a new member.
