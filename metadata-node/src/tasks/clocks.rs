@@ -23,6 +23,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the leader asks a store that contradicts the voters, in case its clock was the wrong one.
 const DISPUTE_PERIOD: Duration = Duration::from_secs(60);
+/// The same while the contradiction stops appends.
+const OUTAGE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Runs until `shutdown`.
 pub(crate) async fn run(handle: Handle, shutdown: CancellationToken) {
@@ -69,7 +71,8 @@ async fn ask_when_needed(handle: &Handle) {
 }
 
 fn next_question(clock: &LogClock, leads: bool) -> Option<Reading> {
-    let is_old = leads && clock.dispute().is_some_and(|dispute| dispute.age >= DISPUTE_PERIOD);
+    let period = if clock.is_behind() { OUTAGE_PERIOD } else { DISPUTE_PERIOD };
+    let is_old = leads && clock.dispute().is_some_and(|dispute| dispute.age >= period);
     clock.time_of_voters().filter(|_| is_old || clock.unwitnessed().is_some())
 }
 

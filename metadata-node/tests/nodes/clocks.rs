@@ -259,7 +259,6 @@ fn a_cluster_that_starts_far_ahead_of_its_store_stamps_no_records_until_a_clock_
 
             if is_store_wrong {
                 store_clock.set_wall_ahead_millis(3 * DAY);
-                tokio::time::sleep(Duration::from_secs(60)).await;
             } else {
                 (0..nodes).for_each(|node| cluster.set_clock_error(node, 0));
             }
