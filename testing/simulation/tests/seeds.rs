@@ -75,7 +75,7 @@ const FEATURE_SEEDS: u64 = 12_000_000;
 /// Seeds with a pipeline.
 const PIPELINES: [u64; 5] = [13_000_004, 13_000_006, 13_000_012, 13_000_020, 13_000_033];
 /// One with a restore, which is run twice.
-const REPEATED_PIPELINE: u64 = 13_000_011;
+const REPEATED_PIPELINE: u64 = 13_000_224;
 /// Events that must occur in the seeds above.
 const PIPELINE_EVENTS: [&str; 19] = [
     "commits in V1",
@@ -223,14 +223,14 @@ const BUGS: [Bug; 51] = [
     bug("skip-fsync", "", 2_000_013),
     Bug { first_seed: 12_000_110, ..bug_with("answer-without-quorum", "P3", "isolated-node") },
     Bug { first_seed: 28_000_269, ..bug_with("follow-without-witness", "messages", "wrong-clocks") },
-    bug("retire-too-much", "retention", 10_000_017),
-    bug("reuse-offsets", "P", 2_000_056),
+    bug("retire-too-much", "retention", 10_000_018),
+    bug("reuse-offsets", "P", 2_000_066),
     bug("skip-conditions", "P4", 2_000_011),
     bug("accept-gaps", "P", 2_000_010),
     Bug { first_seed: 24_000_018, ..bug_with("accept-expired-producers", "P5", "temporary-producers") },
     bug("rewrite-timestamps", "timestamps", 10_000_041),
     Bug { first_seed: 12_000_002, ..bug_with("accept-batch-gaps", "P5", "kafka") },
-    Bug { first_seed: 35_000_022, ..bug_with("ignore-predecessors", "P1", "returning-producers") },
+    Bug { first_seed: 35_000_032, ..bug_with("ignore-predecessors", "P1", "returning-producers") },
     Bug { first_seed: 12_000_001, ..bug_with("keep-generation", "groups", "kafka") },
     bug_with("flush-falls-behind", "backlog", "backlog"),
     Bug { first_seed: 40_000_000, ..bug_with("vote-without-bucket", "archive", "older-folders") },
@@ -242,7 +242,7 @@ const BUGS: [Bug; 51] = [
         ..bug_with("apply-abandoned-commit", "committed offsets", "paused-frontend")
     },
     Bug {
-        first_seed: 12_000_044,
+        first_seed: 12_000_110,
         ..bug_with("feed-stays-on-isolated-node", "service: event stream", "isolated-node")
     },
     Bug {
@@ -251,16 +251,16 @@ const BUGS: [Bug; 51] = [
     },
     bug("trust-unconfirmed-tails", "P3", TAILS),
     bug_in_pipeline("tail-keeps-removed-slices", "isolation", 13_000_000),
-    bug("take-unknown-for-failure", "P", 2_000_063),
+    bug("take-unknown-for-failure", "P", 2_000_089),
     bug("merge-twice", "the state", 7_000_007),
     bug("deletes-one-grace-early", "P8", 2_000_046),
     bug("compaction-loses-newest", "P", 2_000_006),
     // In transactions.
     bug_in_pipeline("read-past-stable", "isolation", 13_000_000),
-    bug_in_pipeline("ignore-transaction-number", "transactions", 13_000_012),
-    bug_in_pipeline("ignore-pending-offsets", "exactly once", 13_000_006),
+    bug_in_pipeline("ignore-transaction-number", "transactions", 13_000_026),
+    bug_in_pipeline("ignore-pending-offsets", "exactly once", 13_000_105),
     bug_in_pipeline("stable-as-end", "P3", 13_000_045),
-    bug_in_pipeline("compact-past-stable", "compaction", 13_000_012),
+    bug_in_pipeline("compact-past-stable", "compaction", 13_000_013),
     bug_in_pipeline("forget-deadline", "the simulation did not end: committed reads", 13_000_013),
     bug_in_pipeline("count-waits", "the simulation did not end: waits count", 13_000_004),
     bug_in_pipeline("no-notice-at-commit", "service: a commit did not wake", 13_000_000),
@@ -272,7 +272,7 @@ const BUGS: [Bug; 51] = [
     bug_in_pipeline("snapshot-forgets-runs", "the state: after entry", 13_000_004),
     // In tables.
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
-    Bug { first_seed: 14_000_012, ..bug_with("share-older-export", "T2", "tables") },
+    Bug { first_seed: 14_000_051, ..bug_with("share-older-export", "T2", "tables") },
     Bug { first_seed: 14_000_126, ..bug_with("sweep-young-files", "T4", "tables") },
     // Where features meet.
     Bug { first_seed: 15_000_016, ..bug_with("keep-dead-bytes", "erasure", "erasure") },
@@ -287,8 +287,8 @@ const BUGS: [Bug; 51] = [
         first_seed: 23_000_000,
         ..bug_with("redrive-loses-id", "the simulation did not end: job ids", "once-keys")
     },
-    Bug { first_seed: 17_000_160, ..bug_with("trust-forwarded-writes", "mirrors", "mirrors") },
-    Bug { first_seed: 17_000_140, ..bug_with("skip-conditions", "mirrors", "mirrors") },
+    Bug { first_seed: 17_000_492, ..bug_with("trust-forwarded-writes", "mirrors", "mirrors") },
+    Bug { first_seed: 17_000_161, ..bug_with("skip-conditions", "mirrors", "mirrors") },
 ];
 
 /// Runs `test` for every item on [`THREADS`] threads.
