@@ -73,7 +73,7 @@ const FEATURES: [(&str, &[&str]); 6] = [
 const FEATURE_SEEDS: u64 = 12_000_000;
 
 /// Seeds with a pipeline.
-const PIPELINES: [u64; 5] = [13_000_004, 13_000_006, 13_000_012, 13_000_020, 13_000_033];
+const PIPELINES: [u64; 6] = [13_000_004, 13_000_006, 13_000_011, 13_000_012, 13_000_020, 13_000_033];
 /// One with a restore, which is run twice.
 const REPEATED_PIPELINE: u64 = 13_000_224;
 /// Events that must occur in the seeds above.
