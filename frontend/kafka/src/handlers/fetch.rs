@@ -107,14 +107,14 @@ async fn read(
     let (mut results, memory) = Poll::new(reader, assignment, stop.boxed()).run().await;
     forwarded::raise_ends(server, request.isolation_level, &mut results).await;
 
-    let mut partitions = BTreeMap::new();
-    for (slot, result) in results {
+    // Single insertions in this order would leave the nodes of the map half empty.
+    let mut partitions = BTreeMap::from_iter(results.into_iter().map(|(slot, result)| {
         let partition = match result {
-            Ok((_, fetched)) => with_records(slot.index, fetched, final_hole),
+            Ok((_, fetched)) => with_records(slot.index, *fetched, final_hole),
             Err(error) => empty(slot.index, error),
         };
-        partitions.insert(slot, partition);
-    }
+        (slot, partition)
+    }));
     if reader.arrived.elapsed() >= CACHE_TTL {
         partitions.extend(revoked(server, caller, assignment).await);
     }

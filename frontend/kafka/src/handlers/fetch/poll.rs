@@ -33,8 +33,8 @@ use crate::handlers::topic_lookup::{existing_partition, find_all};
 use crate::server::{KafkaServer, report};
 use crate::{error, throttle};
 
-/// The last result of each partition that was read.
-pub(super) type Results = BTreeMap<Slot, Result<(Arc<Topic>, Fetched), KafkaError>>;
+/// The last result of each partition that was read. The box keeps errors small, because a request can cause 200,000 of them.
+pub(super) type Results = BTreeMap<Slot, Result<(Arc<Topic>, Box<Fetched>), KafkaError>>;
 
 /// A request and its client.
 #[derive(Clone, Copy)]
@@ -273,7 +273,7 @@ impl<'a> Poll<'a> {
         if is_recreated || is_ahead || !reports_all_changes {
             self.expiring.insert(slot.clone());
         }
-        self.results.insert(slot, Ok((topic, fetched)));
+        self.results.insert(slot, Ok((topic, Box::new(fetched))));
     }
 
     fn fail(&mut self, slot: Slot, error: KafkaError) {
