@@ -87,11 +87,11 @@ class KeyPlacementTest(DevCase):
         """Follows the advice of the refusal."""
         with self.assertRaises(CarnaxError) as raised:
             topic.key(key).latest()
-        advice = re.search("records in partition ([0-9]+):.* with the header (.+?)=(.+?),", str(raised.exception))
+        advice = re.search("records in partition ([0-9]+):.* with the header (.+?)=(.+?);", str(raised.exception))
         assert advice, raised.exception
 
-        topic.append(Record(None, key=key, partition=int(advice[1]), headers={advice[2]: advice[3]}))
         topic.append(Record(value, key=key))
+        topic.append(Record(None, key=key, partition=int(advice[1]), headers={advice[2]: advice[3]}))
 
     def test_keys_of_librdkafka_are_right_or_refused_until_they_are_moved(self) -> None:
         topic = self.new_topic(PARTITIONS)
