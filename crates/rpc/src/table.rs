@@ -138,7 +138,7 @@ pub struct MarkTable {
     pub table: TableId,
     /// The mark of the finished sweep.
     pub swept: LogIndex,
-    /// From level 16 on: whether it has deleted nothing, because a marked version is damaged.
+    /// Whether it has deleted nothing, because a marked version is damaged. Lower levels than 16 ignore it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,
 }

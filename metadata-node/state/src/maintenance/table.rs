@@ -50,7 +50,7 @@ pub(crate) struct Table {
     /// From level 13 on: the `closed_before` of the last finished sweep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) swept_before: Option<Timestamp>,
-    /// From level 16 on: whether the last sweep has deleted nothing, because a marked version is damaged.
+    /// Whether the last sweep has deleted nothing, because a marked version is damaged. It is set from level 16 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_damaged: bool,
     /// The last time at which files may have been added or replaced; unknown from a restore until the next sweep.

@@ -23,7 +23,7 @@ pub(crate) struct Interruption {
     pub(crate) includes_undeletion: bool,
     /// Whether this or an earlier interruption was a restore.
     pub(crate) includes_restore: bool,
-    /// From level 16 on: the ends at the last change of the name, if an earlier interruption has made that change.
+    /// The ends at the last change of the name, if an earlier interruption has made that change. They are kept from level 16 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ends_at_rename: Option<Vec<u64>>,
 }
