@@ -159,12 +159,9 @@ mod external {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut azurite = azurite.spawn().unwrap();
-        let line = BufReader::new(azurite.stdout.take().unwrap())
-            .lines()
-            .next_line()
-            .await
-            .unwrap()
-            .expect("Azurite starts");
+        // The pipe must stay open, because the script prints further variables.
+        let mut lines = BufReader::new(azurite.stdout.take().unwrap()).lines();
+        let line = lines.next_line().await.unwrap().expect("Azurite starts");
         let variables = [line.split_once('=').unwrap()];
 
         let missing = store(Cloud::Azure, "other", &variables).head("a").await;
@@ -172,6 +169,6 @@ mod external {
         let store = store(Cloud::Azure, "carnax", &variables);
         check_conditional_writes(&*store, 1).await.unwrap();
         contract::check_to(store, Extent { rounds: 10, writers: 4, ..Extent::default() }).await;
-        azurite.wait().await.unwrap();
+        assert!(azurite.wait().await.unwrap().success());
     }
 }
