@@ -16,7 +16,7 @@ mod poll;
 pub(crate) mod session;
 mod slot;
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use carnax_frontend_base::access::{CACHE_TTL, Caller};
@@ -40,7 +40,7 @@ use crate::throttle;
 /// What a request has found out. The other partitions have not changed since the last response.
 #[derive(Default)]
 struct Outcome {
-    partitions: BTreeMap<Slot, FetchedPartition>,
+    partitions: HashMap<Slot, FetchedPartition>,
     memory: Option<MemoryPermit>,
     throttle_time_ms: i32,
 }
@@ -107,8 +107,7 @@ async fn read(
     let (mut results, memory) = Poll::new(reader, assignment, stop.boxed()).run().await;
     forwarded::raise_ends(server, request.isolation_level, &mut results).await;
 
-    // Single insertions in this order would leave the nodes of the map half empty.
-    let mut partitions = BTreeMap::from_iter(results.into_iter().map(|(slot, result)| {
+    let mut partitions = HashMap::from_iter(results.into_iter().map(|(slot, result)| {
         let partition = match result {
             Ok((_, fetched)) => with_records(slot.index, *fetched, final_hole),
             Err(error) => empty(slot.index, error),

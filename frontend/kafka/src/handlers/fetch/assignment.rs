@@ -6,7 +6,7 @@
 //! Invariant: only the methods that concern all partitions or all topics take longer if more partitions are idle.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use carnax_core::id::TopicPartition;
@@ -360,7 +360,7 @@ impl Assignment {
     /// An incremental response has those with records, an error, a referral or other bounds. A full one has all.
     pub(super) fn respond(
         &mut self,
-        answers: BTreeMap<Slot, FetchedPartition>,
+        answers: HashMap<Slot, FetchedPartition>,
         is_full: bool,
     ) -> Vec<FetchedTopic> {
         let mut included = Vec::with_capacity(if is_full { self.partition_count } else { answers.len() });

@@ -16,25 +16,27 @@ use crate::server::KafkaServer;
 ///
 /// Reads continue while the source does not answer. The end is then one offset after the reader, so that it keeps waiting.
 pub(super) async fn raise_ends(server: &KafkaServer, isolation: IsolationLevel, results: &mut Results) {
-    let mut wanted = Vec::new();
     let mut at_end = Vec::new();
     for (slot, result) in results {
         if let Ok((topic, fetched)) = result
             && topic.may_lack_forwarded_records()
             && fetched.next_offset >= fetched.high_watermark
         {
-            let timestamp = ListOffsetsRequest::LATEST;
-            let offset = WantedOffset { partition: slot.index, current_leader_epoch: -1, timestamp };
-            wanted.push((&**topic, offset));
-            at_end.push(fetched);
+            at_end.push((slot, &**topic, fetched));
         }
     }
-    if wanted.is_empty() {
+    if at_end.is_empty() {
         return;
     }
 
+    at_end.sort_unstable_by_key(|(slot, ..)| *slot);
+    let timestamp = ListOffsetsRequest::LATEST;
+    let wanted = Vec::from_iter(at_end.iter().map(|(slot, topic, _)| {
+        (*topic, WantedOffset { partition: slot.index, current_leader_epoch: -1, timestamp })
+    }));
     let answers = server.engines.source_offsets(&wanted, isolation).await;
-    for (fetched, answer) in at_end.into_iter().zip(answers) {
+
+    for ((.., fetched), answer) in at_end.into_iter().zip(answers) {
         let end = answer.ok().and_then(|listed| u64::try_from(listed.offset).ok());
         let end = Offset(end.unwrap_or(fetched.next_offset.0.saturating_add(1))).min(Offset::MAX);
         fetched.end_offset = fetched.end_offset.max(end);

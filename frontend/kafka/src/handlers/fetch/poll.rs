@@ -2,7 +2,7 @@
 //!
 //! Invariant: the results and the idle partitions together show everything that was acknowledged before the request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,8 +33,11 @@ use crate::handlers::topic_lookup::{existing_partition, find_all};
 use crate::server::{KafkaServer, report};
 use crate::{error, throttle};
 
-/// The last result of each partition that was read. The box keeps errors small, because a request can cause 200,000 of them.
-pub(super) type Results = BTreeMap<Slot, Result<(Arc<Topic>, Box<Fetched>), KafkaError>>;
+/// The last result of each partition that was read.
+///
+/// A request can cause 200,000 errors. The box keeps them small, and a hash map is one allocation that goes back to the system,
+/// whereas the allocator keeps the nodes of a tree for the thread that has made them.
+pub(super) type Results = HashMap<Slot, Result<(Arc<Topic>, Box<Fetched>), KafkaError>>;
 
 /// A request and its client.
 #[derive(Clone, Copy)]

@@ -9,14 +9,14 @@ use carnax_kafka::message::fetch::FetchedTopic;
 use crate::handlers::topic_lookup::TopicKey;
 
 /// A partition of a consumer.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Slot {
     pub(super) topic: Key,
     pub(super) index: i32,
 }
 
 /// A [`TopicKey`] that outlives its request.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Key {
     Name(Arc<str>),
     Id(TopicId),
