@@ -69,6 +69,8 @@ def parse_arguments() -> argparse.Namespace:
     for name, commands in OPTION_COMMANDS.items():
         if arguments.command not in commands and str(getattr(arguments, name)) != str(parser.get_default(name)):
             parser.error(f"--{name.replace('_', '-')} has no effect on {arguments.command}: it is an option of {', '.join(commands)}")
+    if arguments.replace_node and arguments.target != "aws":
+        parser.error(f"--replace-node has no effect on {arguments.target}, whose nodes have no machines: run up without it")
     return arguments
 
 

@@ -223,7 +223,7 @@ class Verdicts(Case):
         carnax.text.assert_not_called()
 
     def test_an_option_of_another_command_is_refused(self) -> None:
-        for command in ("up aws --region=eu-west-3", "down aws --report=a.md", "trial localstack --file=a.toml"):
+        for command in ("up aws --region=eu-west-3", "down aws --report=a.md", "trial localstack --file=a.toml", "up localstack --replace-node=1"):
             with self.assertRaisesRegex(Failure, "has no effect"):
                 run(sys.executable, INFRA / "carnax-deploy", *command.split(), environment={"PATH": str(self.folder)}, folder=self.folder)
 
