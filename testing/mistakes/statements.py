@@ -1,5 +1,6 @@
 """What the reports say about losses."""
 
+import contextlib
 import dataclasses
 import datetime
 import math
@@ -19,9 +20,12 @@ class Statement:
     records_max: float = math.inf
     # A count of later objects, or the name of a successor, says nothing about records in other buckets.
     bucket: pathlib.Path | None = None
+    # The values in the counted bucket. Those of a promoted standby were acknowledged in the bucket of its primary.
+    stored: frozenset[str] = frozenset()
 
     def covers(self, record: Record) -> bool:
-        return record.acknowledged >= self.since and record.cluster_created < self.stated and self.bucket in (None, record.bucket)
+        is_in_bucket = self.bucket in (None, record.bucket) or record.value in self.stored
+        return record.acknowledged >= self.since and record.cluster_created < self.stated and is_in_bucket
 
 
 def moment(words: str, text: str) -> float | None:
@@ -39,10 +43,19 @@ def statements_in(text: str, bucket: pathlib.Path) -> list[Statement]:
     if since := moment("everything up to", text) or moment("former primary acknowledged after", text):
         found.append(Statement(since, now))
     elif (since := moment("written at", text)) and (counts := re.findall(r"at most (\d+) records", text)):
-        found.append(Statement(since, now, sum(map(int, counts)), bucket))
+        found.append(Statement(since, now, sum(map(int, counts)), bucket, stored_values(bucket)))
     if (successor := re.search(r"its successor in file://(\S+) .*", text)) and (since := moment("acknowledged after", successor[0])):
         found.append(Statement(since, now, bucket=pathlib.Path(successor[1])))
     return found
+
+
+def stored_values(bucket: pathlib.Path) -> frozenset[str]:
+    values: set[str] = set()
+    for segment in bucket.glob("*/segments/*/*"):
+        # A running cluster deletes the objects that it has merged.
+        with contextlib.suppress(FileNotFoundError):
+            values.update(re.findall(r"record-\d{5}", segment.read_text("latin-1")))
+    return frozenset(values)
 
 
 def last_entry(text: str) -> int | None:

@@ -24,7 +24,7 @@ from world import World
 # Takes the place of a rule if the test itself has failed.
 TEST_ERROR = "error of the test"
 # The line in which a planned promotion logs its request to the primary.
-FENCE_REQUESTED_LINE = 2
+FENCE_REQUESTED_LINE = 3
 # How long the applications write without a follower: several intervals of the backup.
 BACKLOG_SECONDS = 1.0
 
@@ -138,5 +138,5 @@ class Trial:
                 self.judge.check_writers()
             case Event.PROMOTION_IS_KILLED:
                 outcome = shell.run_interrupted(self.world, step, FENCE_REQUESTED_LINE, signal.SIGKILL, Command.PROMOTE)
-                assert not outcome.has_worked, outcome.text
+                assert not outcome.has_worked and "fence requested" in outcome.text, outcome.text
                 wait_for("fence", lambda: not self.clients.write())

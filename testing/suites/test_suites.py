@@ -335,7 +335,7 @@ def test_recovery(case: str) -> None:
     run("testing/faults/recovery.py", PROGRAMS, case, *released)
 
 
-@cases("--seeds 3,9,41,53,271", long=[""])
+@cases("--seeds 2,3,9,41,53,271", long=[""])
 def test_mistakes(case: str) -> None:
     """Follows the recovery procedures with one mistake each time; with --long, every mistake at every step."""
     run("testing/mistakes/main.py", PROGRAMS, *case.split(), seconds=7200)
