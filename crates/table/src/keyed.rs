@@ -24,6 +24,7 @@ mod marks;
 mod new_column;
 mod removal;
 mod repair;
+mod reused_names;
 mod review;
 mod shape;
 mod snapshot;

@@ -8,6 +8,7 @@
 mod contradictions;
 mod declared;
 mod migration;
+mod reuse;
 mod snapshots;
 
 use std::collections::BTreeSet;
@@ -67,6 +68,8 @@ pub struct Capture {
     after_gap: BTreeSet<u32>,
     /// Whether it has admitted an event other than a truncate.
     has_changes: bool,
+    /// Whether it has admitted a row with the value of a former column under a reused name.
+    has_former_values: bool,
     /// The source tables whose stored rows are removed, unless that is all rows.
     truncated: BTreeSet<String>,
     expected: Expectations,
@@ -116,6 +119,7 @@ impl Capture {
             is_rebuilding: !table.was_complete(),
             after_gap,
             has_changes: false,
+            has_former_values: false,
             truncated: BTreeSet::new(),
             expected: Expectations::default(),
             unsurveyed: None,
@@ -206,6 +210,7 @@ impl Capture {
         let follows_rows = starts_snapshot && table.latest.is_some();
         let is_partial_truncate = event.operation == Operation::Truncate && self.lineage.has_several_tables();
         if self.has_changes && (follows_rows || is_partial_truncate)
+            || self.ends_former_values(&source, event)
             || !self.migrate(&source, event, is_late)?
         {
             return Ok(Verdict::Defer);
@@ -216,6 +221,7 @@ impl Capture {
             verdict = self.truncate(&source, event);
         } else if verdict == Verdict::Apply {
             self.has_changes = true;
+            self.doubt_former_values(&source, event);
             self.follow_change(&source, event, key, is_late, has_row);
         }
         if event.has_event_time && !is_late {
@@ -227,7 +233,7 @@ impl Capture {
             self.unsurveyed.clone_from(&event.shape);
         }
         if is_current {
-            self.lineage.end_overdue_additions(event.source_time_ms());
+            self.lineage.end_overdue_declarations(event.source_time_ms());
         }
         self.latest_us = self.latest_us.max(event.has_event_time.then_some(event.time_us));
         self.pass(event);

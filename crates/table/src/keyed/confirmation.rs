@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lineage::{Lineage, SourceTable};
-use super::marks::{Mark, is_within};
+use super::marks::{Mark, is_within, source_name};
 use super::new_column::NewColumn;
 use super::shape::Cause;
 use crate::columns::Columns;
@@ -224,6 +224,10 @@ impl Table {
                 if self.columns().field_of(old) != field
                     && self.columns().is_one_column(self.columns().field_of(old), field) =>
             {
+                // The column may have the values of a former one with its name instead.
+                if lineage.reused.has(field) {
+                    return Err(ConfirmationRefusal::UnknownRows(column.clone()));
+                }
                 return Ok(None);
             }
             _ => {}
@@ -289,7 +293,8 @@ impl Lineage {
             let table = self.table(&key);
             let Some(mark) = table.added.get(field).map(|own| own.mark.clone()) else { continue };
             table.doubt(origin, Cause::AddedAgain);
-            table.added.insert(origin.to_owned(), NewColumn { mark, ..NewColumn::default() });
+            table.added.insert(origin.to_owned(), NewColumn { mark: mark.clone(), ..NewColumn::default() });
+            self.reused.note(source_name(&key, &self.first), origin, &mark);
         }
     }
 

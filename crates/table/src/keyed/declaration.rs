@@ -24,7 +24,7 @@ pub(super) struct Declarations {
     /// The additions that were stated before their events. The default in the schema of such an event must agree.
     #[serde(skip_serializing_if = "is_default")]
     pub unconfirmed: BTreeSet<String>,
-    /// For each awaited addition, the time after which an event without its field shows that its migration was given up.
+    /// For each awaited field, the time after which an event without it shows that its migration was given up.
     #[serde(skip_serializing_if = "is_default")]
     pub deadlines_ms: BTreeMap<String, i64>,
     /// Hashes of the last statements that were applied, the oldest first. They outlast them, so that a script can run again.

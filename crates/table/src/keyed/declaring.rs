@@ -17,7 +17,7 @@ use crate::limits::{COLUMNS_MAX, CONFIRMED_COLUMNS_MAX};
 use crate::scalar::Scalar;
 use crate::table::Table;
 
-/// How long a declared addition waits while its source sends events without the column.
+/// How long a declared addition or rename waits while its source sends events without the column.
 const WAIT_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// A declared addition that an event has shown.
@@ -53,8 +53,9 @@ impl Table {
                 lineage.declared.deadlines_ms.insert(column.column.clone(), now_ms.saturating_add(WAIT_MS));
             }
         }
-        let Declarations { additions, deadlines_ms, .. } = &mut lineage.declared;
-        deadlines_ms.retain(|field, _| additions.contains_key(field));
+        let Declarations { renames, additions, deadlines_ms, .. } = &mut lineage.declared;
+        deadlines_ms
+            .retain(|field, _| additions.contains_key(field) || renames.values().any(|new| new == field));
 
         let stored = lineage.declared.renames.len() + lineage.declared.additions.len();
         if stored > COLUMNS_MAX || lineage.awaited(self.columns()).len() > CONFIRMED_COLUMNS_MAX {
@@ -133,13 +134,18 @@ impl Lineage {
         ids.iter().filter_map(|id| self.shapes.get(id)).any(|shape| shape.has(field))
     }
 
-    /// Takes the time of an event with the current columns. The value of an addition that is overdue then must not reach the
-    /// column of a later migration, whose events may not show another default.
-    pub(super) fn end_overdue_additions(&mut self, time_ms: i64) {
+    /// Takes the time of an event with the current columns. A declaration that is overdue then must not give its values to
+    /// the column of a later migration, whose events may look the same.
+    pub(super) fn end_overdue_declarations(&mut self, time_ms: i64) {
         let overdue = self.declared.deadlines_ms.extract_if(.., |_, deadline_ms| *deadline_ms < time_ms);
         for (field, _) in Vec::from_iter(overdue) {
             if !self.is_sent(&field) {
                 self.declared.forget_addition(&field);
+            }
+
+            // A rename has also run if its column was renamed again since.
+            if !self.declared.names_from(&field).any(|name| self.is_sent(name)) {
+                self.declared.renames.retain(|_, new| *new != field);
             }
         }
     }

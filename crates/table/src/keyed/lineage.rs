@@ -13,6 +13,7 @@ use super::index::KeyHash;
 use super::info::Position;
 use super::marks::{FIRST, Mark, Marks, is_within};
 use super::new_column::NewColumn;
+use super::reused_names::ReusedNames;
 use super::review::Review;
 use super::shape::{Cause, Shape};
 use super::snapshot::Snapshot;
@@ -37,6 +38,8 @@ pub(crate) struct Lineage {
     pub(super) former_shapes: Vec<u64>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) declared: Declarations,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) reused: ReusedNames,
     /// Whether an export has looked at the start of the topic.
     pub(super) has_begun: bool,
     /// The [skipped](crate::Table::skipped) offsets that it has taken into account.
@@ -170,8 +173,13 @@ impl Lineage {
 
     /// What a rebuild cannot learn from the records.
     pub(crate) fn restarted(&self) -> Self {
-        let declared = self.declared.rewound();
-        Self { repaired: self.repaired.clone(), has_erasure: self.has_erasure, declared, ..Self::default() }
+        Self {
+            declared: self.declared.rewound(),
+            reused: self.reused.clone(),
+            repaired: self.repaired.clone(),
+            has_erasure: self.has_erasure,
+            ..Self::default()
+        }
     }
 
     pub(super) fn note_former_shape(&mut self, id: Option<u64>) {

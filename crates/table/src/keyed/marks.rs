@@ -23,6 +23,11 @@ pub(super) struct Marks {
     pub migration: Option<Mark>,
 }
 
+/// Returns the name of the source table with a key. `first` is that of [`FIRST`].
+pub(super) fn source_name<'a>(key: &'a str, first: &'a str) -> &'a str {
+    if key == FIRST { first } else { key }
+}
+
 /// For each row of a row group, the entry of its source table. `first` is the name of the source table [`FIRST`].
 pub(crate) fn sources_of_rows<'a, T>(
     entries: &'a BTreeMap<String, T>,

@@ -92,7 +92,9 @@ impl Table {
         }
         let mut table = earlier.with_lineage(|lineage| {
             (lineage.undo, lineage.undone) = (None, self.undone_repairs() + 1);
-            lineage.declared = self.lineage_or_new().declared;
+            let Lineage { declared, reused, .. } = self.lineage_or_new();
+            lineage.declared = declared;
+            lineage.reused = reused;
         });
         table.metadata.last_sequence_number = self.metadata.last_sequence_number;
         table.metadata.last_updated_ms = self.metadata.last_updated_ms;

@@ -64,7 +64,7 @@ impl Database {
         survey.finish()
     }
 
-    fn finish_rewrite(&mut self) {
+    pub(crate) fn finish_rewrite(&mut self) {
         let table = self.bucket.table.clone();
         let rewrite: &Rewrite = table.rewrite().expect("it has started");
         let cast = Cast::new(&table, rewrite);

@@ -11,6 +11,7 @@ mod failures;
 mod history;
 mod keys;
 mod metadata;
+mod migrations;
 mod periods;
 mod plain;
 mod random;

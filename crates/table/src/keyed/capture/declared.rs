@@ -19,6 +19,7 @@ impl Capture {
             if !self.columns.is_one_column(old, name) {
                 self.reuse_name(source, name);
             }
+            self.note_reuse_by_rename(old, name);
             self.columns.rename(old, name);
             self.lineage.tables.values_mut().for_each(|table| table.rename(old, name));
         }

@@ -6,7 +6,7 @@ use super::Capture;
 use crate::columns::{Columns, Path};
 use crate::keyed::event::Event;
 use crate::keyed::info::{Action, Database};
-use crate::keyed::marks::{FIRST, Mark};
+use crate::keyed::marks::{FIRST, Mark, is_within, source_name};
 use crate::keyed::new_column::NewColumn;
 use crate::keyed::review::REVIEW_DIVISOR;
 use crate::keyed::shape::{Cause, Difference, EventShape, Shape};
@@ -256,11 +256,30 @@ impl Capture {
             let is_sibling =
                 key != source && siblings.is_some() && table.presumed.or(table.shape) == siblings;
             let is_migrated = key == source || is_sibling;
+            let name = source_name(key, &self.lineage.first);
             // All source tables share the columns that were set aside.
             for (field, cause) in causes.iter().filter(|(field, _)| is_migrated || replaced.contains(field)) {
                 let has_old_values = is_migrated && table.dropped.remove(field);
                 let stored = if has_old_values { Cause::AddedAgain } else { *cause };
-                let was_doubted = table.causes.get(field).is_some_and(|old| *old != Cause::Dropped);
+                // A rebuild has raised the doubt about a reused name before its migration.
+                let expected = table.added.get(field).filter(|column| {
+                    is_within(&self.next, &column.mark)
+                        && self
+                            .lineage
+                            .reused
+                            .of(name)
+                            .any(|(own, mark)| own == field && *mark == column.mark)
+                });
+                let was_doubted = match expected {
+                    Some(column) => column.follows_doubt,
+                    None => table.causes.get(field).is_some_and(|old| *old != Cause::Dropped),
+                };
+
+                let was_renamed = stored == Cause::Added && table.confirmed.contains_key(field);
+                if is_migrated && (stored == Cause::AddedAgain || was_renamed) {
+                    self.lineage.reused.note(name, field, &self.next);
+                }
+
                 table.doubt(field, stored);
                 if is_migrated
                     && matches!(cause, Cause::Added | Cause::AddedAgain)
@@ -293,7 +312,7 @@ impl Capture {
     }
 
     /// Puts the row of an event below the mark of the migration.
-    fn mark_after(&mut self, source: &str, event: &Event) {
+    pub(super) fn mark_after(&mut self, source: &str, event: &Event) {
         let mut mark = self.next.clone();
         include(&mut mark, event);
         self.lineage.table(source).marks.migration = Some(mark);
