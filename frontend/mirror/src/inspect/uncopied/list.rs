@@ -11,8 +11,8 @@ const OF_ALL: &str = "deletions of topics, groups and schemas; super users and A
 const OF_KAFKA: &str = "users and their passwords; delegation tokens; quotas; transactional ids; settings of brokers and \
     consumer groups; finished records and delivery counts of share groups";
 /// What a Carnax source has without counting it.
-const OF_CARNAX: &str =
-    "delivery counts; dead.letter.topic; table rows of records that were not copied; the history of tables";
+const OF_CARNAX: &str = "delivery counts; dead.letter.topic; table rows of records that were not copied; declared and \
+    confirmed migrations of tables; the history of tables";
 
 pub(super) struct Item {
     pub(super) what: &'static str,
