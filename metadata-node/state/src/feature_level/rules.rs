@@ -164,7 +164,7 @@ impl FeatureLevel {
     pub(crate) const COMMITS_BESIDE_TRANSACTIONS: Self = Self::V0_7;
     /// The rate of inline segments is limited, and usage counts their bytes.
     pub(crate) const INLINE_RATE: Self = Self::V0_7;
-    /// The refusal of a producer beyond `producer.max` names the setting.
+    /// The refusal of a producer beyond `producer.max` or `kafka.producer.partitions.max` names the setting.
     pub(crate) const PRODUCER_LIMIT_NAMED: Self = Self::V0_7;
     /// Large holes keep their exact bounds, mirrors report those that they copy, and the reply to a changed wake-up counts none.
     pub(crate) const LARGE_HOLES: Self = Self::V0_7;

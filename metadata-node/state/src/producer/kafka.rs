@@ -241,12 +241,10 @@ impl KafkaProducers {
         if !self.by_id.contains_key(&batch.stamp.producer) {
             self.check_room_for_producer(settings, level)?;
         }
-        let max = settings.kafka_partitions_max;
-        if (self.partitions.len() as u64) < max {
+        if (self.partitions.len() as u64) < settings.kafka_partitions_max {
             return Ok(());
         }
-        let wait = Some(settings.kafka_producer_window);
-        Err(full("too many partitions of Kafka producers are stored", max, wait))
+        Err(too_many("partitions of Kafka producers", settings, level))
     }
 
     /// Whether a producer without batches in a partition of a topic has certainly stored none there, nor in a deleted topic
@@ -445,8 +443,20 @@ impl KafkaProducers {
         if (self.by_id.len() as u64) < max || can_make_room {
             return Ok(());
         }
-        Err(full("too many Kafka producers are stored", max, Some(settings.kafka_producer_window)))
+        Err(too_many("Kafka producers", settings, level))
     }
+}
+
+fn too_many(things: &str, settings: &ClusterSettings, level: FeatureLevel) -> Problem {
+    let max = settings.kafka_partitions_max;
+    let detail = if level >= FeatureLevel::PRODUCER_LIMIT_NAMED {
+        format!(
+            "too many {things}: limit {max} (kafka.producer.partitions.max); raise it, or shorten kafka.producer.window.ms"
+        )
+    } else {
+        format!("too many {things} are stored")
+    };
+    full(&detail, max, Some(settings.kafka_producer_window))
 }
 
 fn key(stamp: &BatchStamp, slice: &UnitSlice) -> PartitionKey {

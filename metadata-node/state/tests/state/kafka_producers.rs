@@ -151,6 +151,27 @@ fn a_full_table_refuses_new_entries_only() {
 }
 
 #[test]
+fn the_refusals_of_a_full_table_name_the_setting_from_level_16_on() {
+    let details_at = |level| {
+        let mut writer = Writer::of(Cluster::of_level(level));
+        writer.cluster.create("t", 1, 2);
+        let first = writer.open_kafka_producer().unwrap();
+        writer.send(first, 0, 0, 1);
+        writer.alter_settings(&[("kafka.producer.partitions.max", Some("1"))]).unwrap();
+
+        let refused_batch = writer.refused(batch(first, (topic_id(1), 1), 0, 0, 1));
+        [writer.open_kafka_producer().unwrap_err().detail, refused_batch.detail]
+    };
+
+    let released =
+        ["too many Kafka producers are stored", "too many partitions of Kafka producers are stored"];
+    assert_eq!(details_at(FeatureLevel::V0_6), released);
+    for detail in details_at(FeatureLevel::V0_7) {
+        assert!(detail.contains("limit 1 (kafka.producer.partitions.max)"), "{detail}");
+    }
+}
+
+#[test]
 fn producers_without_batches_make_room_for_new_ones() {
     let mut writer = writer();
     writer.alter_settings(&[("kafka.producer.partitions.max", Some("3"))]).unwrap();
