@@ -56,9 +56,9 @@ impl Floor {
         known.flatten().all(|known| self.of(known.on) <= known.partition.end)
     }
 
-    fn at_end(topics: &Topics, name: &TopicName) -> Self {
+    fn at_end(topics: &Topics, ids: Vec<TopicId>) -> Self {
         let mut ends = Vec::new();
-        for (id, topic) in letter_topics(topics, name).filter_map(|id| Some((id, topics.get(id)?))) {
+        for (id, topic) in ids.into_iter().filter_map(|id| Some((id, topics.get(id)?))) {
             if topic.partition_refs(id).any(|known| known.partition.log_start < known.partition.end) {
                 ends.push((id, topic.partition_refs(id).map(|known| known.partition.end).collect()));
             }
@@ -135,7 +135,7 @@ impl Queues {
         let lost = match letters {
             Letters::Discard => 0,
             _ if is_new_topic => {
-                let ids = former_topic.into_iter().flat_map(|topic| letter_topics(topics, topic));
+                let ids = before.by_name.get(name).into_iter().flat_map(|queue| queue.letter_topics(topics));
                 ids.map(|id| before.count_letters_in(topics, name, id)).sum()
             }
             _ => self.count_unlinked_letters(before, topics, name),
@@ -243,8 +243,7 @@ impl Queues {
     /// Discards all letters. A redrive that has claimed some loses its lease.
     fn raise_floor(&mut self, topics: &Topics, now: Timestamp, name: &GroupName) -> Result<(), Problem> {
         let Some(queue) = self.by_name.get(name) else { return Ok(()) };
-        let topic = queue.config.dead_letter_topic.as_ref();
-        let floor = topic.map(|topic| Floor::at_end(topics, topic)).unwrap_or_default();
+        let floor = Floor::at_end(topics, queue.letter_topics(topics));
         self.check_floor(queue, floor.partitions())?;
 
         self.change_known(name, |queue| queue.floor = floor);
@@ -272,13 +271,20 @@ impl Queues {
     }
 }
 
-/// The dead-letter topic with a name, and the deleted ones that can return.
-fn letter_topics(topics: &Topics, name: &TopicName) -> impl Iterator<Item = TopicId> {
-    let live = topics.by_name.get(name).copied();
-    live.into_iter().chain(topics.ended_with_name(name).take(DELETED_TOPICS_MAX))
-}
-
 impl Queue {
+    /// The dead-letter topic, the deleted ones that can return, and the one with the last letters, which may have been renamed.
+    fn letter_topics(&self, topics: &Topics) -> Vec<TopicId> {
+        let Some(name) = &self.config.dead_letter_topic else { return Vec::new() };
+        let mut ids = Vec::from_iter(topics.by_name.get(name).copied());
+        ids.extend(topics.ended_with_name(name).take(DELETED_TOPICS_MAX));
+
+        let last_used = self.letters.0.get_min().map(|(on, _)| on.topic);
+        if let Some(renamed) = last_used.filter(|id| !ids.contains(id)) {
+            ids.push(renamed);
+        }
+        ids
+    }
+
     /// Moves to the stable offsets of all topics, including deleted and removed ones.
     fn skip_all(&mut self, topics: &Topics, now: Timestamp) {
         let inactive: Vec<_> = self.bookmarks.keys().copied().collect();

@@ -155,6 +155,7 @@ impl Queue {
         let accepts =
             self.runs.is_active(range.on.topic) || (continues && self.removed.contains_key(&range.on.topic));
         if !accepts {
+            self.end_lost_lease(at, *range, lease);
             return unsettled(range.from, range.to, UnsettledReason::LeaseLost);
         }
         let parts = self.runs.parts(*range);
@@ -192,6 +193,18 @@ impl Queue {
             unsettled,
         );
         unsettled(done.max(next), range.to, UnsettledReason::LeaseLost);
+    }
+
+    /// Ends a lease that its holder is told to have lost, if the queue limits its concurrency. No list shows its slots.
+    fn end_lost_lease(&mut self, at: Moment, range: MessageRange, lease: &LeaseRef) {
+        if !self.config.limits_concurrency() {
+            return;
+        }
+        let held = self.runs.parts(range).filter(|(_, run)| run.is_held_by(lease) && run.is_leased(at.time));
+        for part in Vec::from_iter(held.map(|(part, _)| part)) {
+            let run = self.runs.take(part);
+            self.runs.insert(part.on, part.from, Run { due: at.time, ..run });
+        }
     }
 
     /// Reports messages without a run. Each settlement is too late for those that were cancelled or rescheduled.

@@ -10,7 +10,7 @@ use carnax_rpc::{AlterTopic, DeclareQueue, PutQueue};
 
 use super::administration::wakeup;
 use super::{LEASE, Workers, leased, on, put, range, settlement};
-use crate::support::{code, topic_ref, trim};
+use crate::support::{code, delete, slice, topic_id, topic_ref, trim, unit};
 
 fn limited_by(workers: &Workers) -> Option<String> {
     workers.describe().limited_by
@@ -227,4 +227,20 @@ fn a_declaration_creates_no_queue_with_a_limit_below_level_16() {
     workers.apply(declare("q")).unwrap();
 
     Workers::new(1, &[]).apply(declare("new")).unwrap();
+}
+
+#[test]
+fn a_settlement_that_is_refused_for_a_deleted_topic_frees_its_slot() {
+    let mut workers = Workers::new(1, &[("concurrency.max", "1")]);
+    workers.writer.cluster.create("other", 3, 1);
+    workers.apply(Command::PutQueue(put(Some(&["t", "other"]), &[]))).unwrap();
+    workers.append(0, 1);
+    assert_eq!(workers.receive(1, 1).len(), 1);
+    workers.writer.commit(vec![unit(vec![slice(topic_id(3), 0, 0, 10, 1, 5)])]);
+    workers.apply(delete("t")).unwrap();
+
+    assert_eq!(workers.settle(2, 0..1, Acknowledge), [(0..1, LeaseLost)]);
+    assert_eq!(workers.receive(3, 1), [], "only the holder ends its lease");
+    assert_eq!(workers.settle(1, 0..1, Acknowledge), [(0..1, LeaseLost)]);
+    assert_eq!(workers.receive(4, 1).len(), 1);
 }

@@ -131,6 +131,23 @@ fn the_letters_in_a_deleted_topic_need_a_confirmation_too() {
 }
 
 #[test]
+fn the_letters_in_a_renamed_topic_need_a_confirmation_and_stay_purged() {
+    let mut workers = Workers::with_letters(FeatureLevel::CURRENT);
+    workers.apply(delete("dead")).unwrap();
+    workers.apply(undelete("dead", topic_id(2), "renamed")).unwrap();
+
+    let refusal =
+        workers.apply(Command::PutQueue(put(None, &[("dead.letter.topic", "renamed")]))).unwrap_err();
+    assert_eq!(refusal.reason(), Some(Reason::DeadJobs));
+
+    workers.purge();
+    workers.reload();
+    workers.apply(delete("renamed")).unwrap();
+    workers.apply(undelete("renamed", topic_id(2), "dead")).unwrap();
+    assert_eq!(workers.describe().dead_letters, 0);
+}
+
+#[test]
 fn the_letters_of_a_former_queue_count_for_no_other() {
     let definition = put(None, &[("dead.letter.topic", "")]);
     for leave in [
