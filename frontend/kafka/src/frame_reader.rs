@@ -6,13 +6,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_frontend_log::fetch::memory::Demand;
 use carnax_kafka::ApiKey;
 use carnax_kafka::frame::{LENGTH_BYTES, REQUEST_BYTES_MIN, RequestStart};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::connection_state::ConnectionState;
+use super::feature;
+use super::memory::IDLE_MEMORY_TIMEOUT;
 use super::server::KafkaServer;
 
 /// How long a connection may be idle (Kafka's default).
@@ -75,7 +78,7 @@ pub(crate) async fn read_frame(
         return Err(invalid(format!("invalid request length {length}")));
     } else {
         let mut start = [0; REQUEST_BYTES_MIN];
-        receive(server, stream, None, &mut start).await?;
+        receive(server, None, fill(stream, &mut start, None)).await?;
         Some(RequestStart::parse(start))
     };
     let may_be_large = length <= UNAUTHENTICATED_BYTES_MAX
@@ -92,24 +95,71 @@ pub(crate) async fn read_frame(
         if is_append {
             state.append_throttle.wait(&server.services.accept.context.quotas).await;
         }
-        Arc::clone(memory).acquire_many_owned(permits).await.map_err(io::Error::other)
+        reserve(server, start, memory, permits).await
     };
     let producer = state.transactional_id.get().filter(|_| is_append);
     let memory = server.waiting_producers.hold_back(producer, admission).await?;
     let mut rest = vec![0; length - start.map_or(0, |_| REQUEST_BYTES_MIN)];
-    receive(server, stream, start, &mut rest).await?;
+    let demand = is_counted.then_some(&server.frame_demand);
+    receive(server, start, fill(stream, &mut rest, demand)).await?;
     Ok(Some(Frame { start, rest: rest.into(), memory }))
+}
+
+/// Reserves the memory of a request. A wait counts as a request of its own, so that the status shows a long one.
+async fn reserve(
+    server: &KafkaServer,
+    start: Option<RequestStart>,
+    memory: &Arc<Semaphore>,
+    permits: u32,
+) -> io::Result<OwnedSemaphorePermit> {
+    if let Ok(reserved) = Arc::clone(memory).try_acquire_many_owned(permits) {
+        return Ok(reserved);
+    }
+
+    let api = start.and_then(RequestStart::supported).unwrap_or(ApiKey::SaslAuthenticate);
+    let (feature, timing) = feature::of_api(api);
+    let wait = server.services.health.requests.begin(feature, timing);
+    let reserved = server.frame_demand.during(Arc::clone(memory).acquire_many_owned(permits)).await;
+    wait.answered();
+    reserved.map_err(io::Error::other)
 }
 
 async fn receive(
     server: &KafkaServer,
-    stream: &mut (impl AsyncRead + Unpin),
     start: Option<RequestStart>,
-    bytes: &mut [u8],
+    reading: impl Future<Output = io::Result<()>>,
 ) -> io::Result<()> {
-    let received = timeout(server.services.settings.http.body_timeout, stream.read_exact(bytes)).await;
+    let received = timeout(server.services.settings.http.body_timeout, reading).await;
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("{} not received in time", name(start)));
-    received.map_err(late)?.map(drop)
+    received.map_err(late)?
+}
+
+/// Reads exactly these bytes. If they have reserved memory, it fails once the client pauses while there is a `demand` for that.
+async fn fill(
+    stream: &mut (impl AsyncRead + Unpin),
+    mut bytes: &mut [u8],
+    demand: Option<&Demand>,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        let is_wanted = async {
+            sleep(IDLE_MEMORY_TIMEOUT).await;
+            demand?.arises().await;
+            Some(())
+        };
+        let count = tokio::select! {
+            biased;
+            count = stream.read(bytes) => count?,
+            Some(()) = is_wanted => {
+                let reason = "client does not send the rest of its request, and others wait for its memory";
+                return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
+            }
+        };
+        if count == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        bytes = &mut bytes[count..];
+    }
+    Ok(())
 }
 
 fn limits(server: &KafkaServer, is_append: bool, may_be_large: bool) -> (&Arc<Semaphore>, usize) {

@@ -7,6 +7,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::config::TokenRequirement;
 use carnax_frontend_base::health::requests::note_problem;
 use carnax_frontend_base::metadata_client::is_at_limit;
+use carnax_frontend_log::fetch::memory::Demand;
 use carnax_frontend_services::Services;
 use carnax_platform::log_rate::LogRate;
 use tokio::sync::Semaphore;
@@ -36,6 +37,8 @@ pub struct KafkaServer {
     pub(crate) token_requirement: TokenRequirement,
     /// Memory for requests that contain no records, in bytes.
     pub(crate) request_memory: Arc<Semaphore>,
+    /// Whether a request waits for this memory or that of appends, before it is read.
+    pub(crate) frame_demand: Demand,
     pub(crate) handling_memory: Arc<HandlingMemory>,
     /// One permit for each partition that share sessions can add.
     pub(crate) share_partitions: Arc<Semaphore>,
@@ -98,6 +101,7 @@ impl KafkaServer {
             brokers,
             token_requirement,
             request_memory,
+            frame_demand: Demand::default(),
             handling_memory,
             share_partitions: Arc::new(Semaphore::new(share_partitions.unwrap_or(Semaphore::MAX_PERMITS))),
             fetch_session_memory: Arc::new(Semaphore::new(session_bytes.min(Semaphore::MAX_PERMITS))),
@@ -118,6 +122,7 @@ impl KafkaServer {
             brokers: Brokers::single(address, self.services.health.clone()),
             token_requirement,
             request_memory: Arc::clone(&self.request_memory),
+            frame_demand: self.frame_demand.clone(),
             handling_memory: Arc::clone(&self.handling_memory),
             share_partitions: Arc::clone(&self.share_partitions),
             fetch_session_memory: Arc::clone(&self.fetch_session_memory),

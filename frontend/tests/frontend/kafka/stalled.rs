@@ -1,4 +1,4 @@
-//! Goal: clients that do not read their responses, or have given up their requests, do not affect others.
+//! Goal: clients that do not read their responses, stop within a request, or have given up their requests, do not affect others.
 //! Method: responses that are larger than the buffers of a connection.
 
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use carnax_core::record::Compression;
 use carnax_platform::network::Connection;
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::time::sleep;
 
 use super::client::{KafkaClient, fetch, produce};
 use super::fetches::{batches, fetch_partitions};
@@ -75,6 +76,38 @@ async fn a_stalled_connection_is_closed_if_another_one_waits_for_its_memory() {
     assert_eq!(fetched_batches(&frontend).await, 1);
     assert!(matches!(&warnings("stalled")[..], [line] if line.contains("does not read its response")));
     drop(stalled);
+    frontend.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_sent_appends_give_way_to_others_and_the_wait_is_reported() {
+    let frontend = start_with(|settings| {
+        on_any_port(settings);
+        settings.append.append_memory_bytes = 1 << 20;
+        settings.http.body_timeout = Duration::from_secs(3_600);
+    })
+    .await;
+    frontend.create_topic("t", 1).await;
+
+    let mut stalled = Vec::new();
+    for _ in 0..4 {
+        let mut kafka = KafkaClient::connect(&frontend).await;
+        let start_of_produce = [&MIB.to_be_bytes()[..], &[0, 0, 0, 9], &[0; 100]].concat();
+        kafka.stream.write_all(&start_of_produce).await.unwrap();
+        stalled.push(kafka);
+    }
+    sleep(Duration::from_millis(100)).await;
+
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let produced = kafka.call(9, &produce("t", batch(&["x"], Compression::None))).await;
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    for kafka in &mut stalled {
+        kafka.assert_closed().await;
+    }
+
+    sleep(Duration::from_secs(2)).await;
+    let appends = &frontend.metadata.take_outcomes()["append"];
+    assert!(appends.slow > 0 && appends.stalled > 0, "{appends:?}");
     frontend.stop().await;
 }
 
