@@ -194,7 +194,7 @@ impl MetadataClient {
                     Err(error) => error,
                 };
                 if !retries.wait_until(end).await {
-                    return Err(CommandError::NotDone(no_quorum(command.name(), &error)));
+                    return Err(CommandError::NotDone(not_done_in_time(command.name(), error)));
                 }
             }
         })
@@ -272,7 +272,7 @@ impl MetadataClient {
             if !retries.wait_until(end).await {
                 return Err(match unknown {
                     Some(problem) => CommandError::Unknown(problem),
-                    None => CommandError::NotDone(no_quorum(call, &error)),
+                    None => CommandError::NotDone(not_done_in_time(call, error)),
                 });
             }
         }
@@ -446,6 +446,20 @@ impl Retries {
 /// one.
 fn is_final(problem: &Problem) -> bool {
     !is_node_error(problem.code) || problem.has_reason()
+}
+
+/// The error of a command after its last attempt. A refusal that names what it waits for, such as a transaction or the sweep of
+/// a queue, comes from the state, so the nodes work.
+fn not_done_in_time(call: &str, error: CallError) -> Problem {
+    match error {
+        CallError::Refused(problem)
+            if problem.code == ErrorCode::TooManyRequests
+                && (problem.facts.topic.is_some() || problem.facts.expected.is_some()) =>
+        {
+            problem
+        }
+        error => no_quorum(call, &error),
+    }
 }
 
 fn describe_refusal(error: CallError) -> CallError {

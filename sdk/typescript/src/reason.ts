@@ -36,6 +36,7 @@ export const REASONS = [
   'placement_enforced',
   'key_elsewhere',
   'key_may_be_elsewhere',
+  'key_behind_transaction',
 ] as const;
 
 /** The cause of an error whose code has several. Newer servers may send any other text. */

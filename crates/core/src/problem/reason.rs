@@ -148,6 +148,8 @@ reasons! {
     KeyElsewhere = "key_elsewhere", Conflict;
     /// Other partitions may have the key, and are too large to search in one request.
     KeyMayBeElsewhere = "key_may_be_elsewhere", Conflict;
+    /// Another partition may have the key in records that wait behind an open transaction.
+    KeyBehindTransaction = "key_behind_transaction", Unavailable;
 }
 
 impl Reason {

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
@@ -18,11 +19,13 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_core::record::Record;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_frontend_base::health::requests::intended_wait;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::keys::{
     CHECKED_PARTITIONS_MAX, CheckedKeys, LocateKey, NoteCheckedKeys, StrayRange, key_hash,
 };
 use carnax_rpc::{DescribeTopic, FetchFrom, TopicDescription, TopicRef, level};
+use tokio::time::{Instant, sleep};
 
 use super::key_scan::RangeScan;
 use super::{Fetch, Fetched};
@@ -31,6 +34,9 @@ use super::{Fetch, Fetched};
 const SCAN_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The same for a request that does not depend on the result.
 const OPTIONAL_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// How long a new read waits for the end of a transaction that may hide its key, and how often it asks.
+const TRANSACTION_WAIT_MAX: Duration = Duration::from_secs(5);
+const TRANSACTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const NAMED_PARTITIONS_MAX: usize = 20;
 const INCOMPLETE: &str = "the other partitions were not searched completely; if partitions were added or a producer lacks \
     partitioner=murmur2_random, read them with the parameter partition, add search=true, or run `carnax cluster upgrade`";
@@ -97,8 +103,23 @@ impl Fetch {
     /// Looks a key up in the current metadata: a topic from the cache may lack partitions that were added.
     ///
     /// # Errors
-    /// `topic_not_found`, `no_quorum`.
+    /// `topic_not_found`, `no_quorum`; `unavailable` if a transaction that may hide the key does not end soon.
     pub async fn locate_key(&self, name: &TopicName, key: &Bytes) -> Result<KeyPlace, Problem> {
+        let end = Instant::now() + TRANSACTION_WAIT_MAX;
+        loop {
+            match self.locate_key_now(name, key).await {
+                Err(problem)
+                    if problem.reason() == Some(Reason::KeyBehindTransaction) && Instant::now() < end =>
+                {
+                    let _waiting = intended_wait();
+                    sleep(TRANSACTION_POLL_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn locate_key_now(&self, name: &TopicName, key: &Bytes) -> Result<KeyPlace, Problem> {
         let topic = TopicRef { name: name.clone(), id: None };
         if self.client.has_level(level::KEY_PLACEMENT).await? {
             let location = self.client.query(LocateKey { topic, hash: key_hash(key) }).await?;
@@ -155,7 +176,7 @@ impl Fetch {
     /// # Errors
     /// As [`check_other_partitions`](Self::check_other_partitions).
     pub(super) async fn check_new_ranges(&self, known: &mut KeyPlace) -> Result<(), Problem> {
-        let current = self.locate_key(&known.topic.name, &known.key).await?;
+        let current = self.locate_key_now(&known.topic.name, &known.key).await?;
         // The caller reports a key that has moved, and a topic that was replaced.
         if current.partition != known.partition || current.topic.id != known.topic.id {
             return Ok(());

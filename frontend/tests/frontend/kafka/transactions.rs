@@ -2,6 +2,7 @@
 //! Method: a producer that sends each request by itself, so that tests can repeat, delay and change them.
 
 mod admin;
+mod blocked;
 mod ending;
 mod errors;
 mod offsets;

@@ -4,7 +4,7 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::keys::{KeyLocation, LocateKey, StrayRange};
 
 use crate::State;
@@ -55,7 +55,7 @@ fn hides_strays(partition: &Partition) -> bool {
 
 fn hidden(topic: &Topic, partition: PartitionIndex) -> Problem {
     let detail = "the key may have records in another partition, behind an open transaction: retry after that has ended";
-    Problem::new(ErrorCode::Unavailable, detail).with(|facts| {
+    Problem::new(ErrorCode::Unavailable, detail).with_reason(Reason::KeyBehindTransaction).with(|facts| {
         facts.topic = Some(topic.name.to_string());
         facts.partition = Some(partition);
         facts.retry_after_seconds = Some(1);

@@ -42,6 +42,7 @@ class Reason(StrEnum):
     PLACEMENT_ENFORCED = "placement_enforced"
     KEY_ELSEWHERE = "key_elsewhere"
     KEY_MAY_BE_ELSEWHERE = "key_may_be_elsewhere"
+    KEY_BEHIND_TRANSACTION = "key_behind_transaction"
 
 
 def parse_reason(value: object) -> Reason | str | None:
