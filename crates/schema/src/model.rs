@@ -177,6 +177,8 @@ pub enum Value {
         /// False for a local time without a zone.
         utc: bool,
     },
+    /// A valid ISO timestamp with an offset, as JSON has it. Its own JSON form is in UTC, like that of a `Timestamp`.
+    ZonedTime(String),
     /// See [`Type::String`].
     String(String),
     /// See [`Type::Bytes`].
@@ -202,7 +204,7 @@ impl Value {
     pub fn heap_bytes(&self) -> usize {
         const ALLOCATION_BYTES: usize = 16;
         let content = match self {
-            Self::String(text) | Self::Json(text) => text.capacity(),
+            Self::String(text) | Self::ZonedTime(text) | Self::Json(text) => text.capacity(),
             Self::Bytes(bytes) => bytes.capacity(),
             Self::Struct(fields) => {
                 let parts = fields.iter().map(|(name, value)| {

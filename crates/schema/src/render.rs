@@ -1,6 +1,7 @@
 //! Values as JSON.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use carnax_core::time::Syntax;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -31,6 +32,10 @@ impl Serialize for Value {
             Self::Date(days) => calendar::format_date(i128::from(*days)).serialize(out),
             Self::Time(micros) => calendar::format_time(i128::from(*micros) * 1000).serialize(out),
             Self::Timestamp { nanos, utc } => calendar::format_timestamp(*nanos, *utc).serialize(out),
+            Self::ZonedTime(text) => {
+                let nanos = Syntax::Complete.timestamp(text);
+                nanos.map(|nanos| calendar::format_timestamp(nanos, true)).serialize(out)
+            }
             Self::String(text) => text.serialize(out),
             Self::Bytes(bytes) => BASE64_STANDARD.encode(bytes).serialize(out),
             Self::Json(text) => match serde_json::from_str::<&RawValue>(text) {

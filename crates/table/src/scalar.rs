@@ -86,7 +86,9 @@ impl<'a> Scalar<'a> {
             (Value::Timestamp { nanos, .. }, P::Timestamp { .. }) => Self::micros(*nanos)?,
             (Value::Bytes(value), P::Binary) => Self::Bytes(value),
             (Value::Bytes(_), kind) if kind != P::String => return None,
-            (Value::String(text), _) => Self::from_text(text.into(), to)?,
+            (Value::String(text), _) | (Value::ZonedTime(text), P::String | P::Timestamp { .. }) => {
+                Self::from_text(text.into(), to)?
+            }
             (Value::Json(json), _) => Self::from_json(json, to)?,
             _ => Scalar::from_json(&value.to_json(), to.for_value(value))?.into_owned()?,
         })

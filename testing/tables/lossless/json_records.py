@@ -4,6 +4,7 @@ import functools
 import json
 import math
 import random
+import re
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
@@ -16,6 +17,7 @@ ODD_TIMES = ["2026-01-02 03:04:05", "1969-12-31T23:59:59.9999999Z", "2016-12-31T
 ODD_OTHERS = ['"\\ud800"', '{"a":1,"a":2}', '{ "a" : [ null, 1.0 ] }', "{}", "[]", '"+1"', '"TRUE"', '" 1"', '"1_0"', '"infinity"', '"\\u0031"']
 ODD_RECORDS = [b"", b"{}", b"null", b"[1]", b'"text"', b'{"id":1', b'{"id":1,"id":2}', b'{"id":1} 2', b'\xef\xbb\xbf{"id":1}', b'{"id":"\xff"}']
 INFINITE_NANOS = [(2**31 - 1) * DAY_NANOS, (2**63 - 1) * 1000]
+TIME = re.compile(r"[-+]?\d+-\d\d-\d\dT[\d:.]+(Z|[-+]\d\d:\d\d)")
 DOUBLE_DIGITS = 17
 # The share of values that ignore the kind of their field.
 STRAY_SHARE = 0.03
@@ -137,13 +139,18 @@ def has_value(cell: Any, expected: Any) -> bool:
             return nanos in INFINITE_NANOS
         case Instant(nanos), str():
             return bool(nanos // 1000 == nanos_of(expected) // 1000)
-        case str(), str() if cell == expected:
+        case str(), str() if cell == expected or (expected.endswith("Z") and is_time_in_utc(cell, expected)):
             return True
         case str(), _:
             return is_same(parse_json(cell), expected)
         case _, str():
             return is_same(cell, parse_json(expected))
     return is_same(cell, expected)
+
+
+def is_time_in_utc(text: str, expected: str) -> bool:
+    """A schema can declare a time, which becomes text again in a column of texts. Only a time within JSON text loses its zone there."""
+    return text.endswith("Z") and all(TIME.fullmatch(time) for time in [text, expected]) and nanos_of(text) == nanos_of(expected)
 
 
 def is_same(actual: Any, expected: Any) -> bool:
@@ -155,6 +162,8 @@ def is_same(actual: Any, expected: Any) -> bool:
             return actual.keys() == expected.keys() and all(is_same(actual[name], expected[name]) for name in actual)
         case list(), list():
             return len(actual) == len(expected) and all(map(is_same, actual, expected))
+        case str(), str() if is_time_in_utc(actual, expected):
+            return True
         case float(), float() if math.isnan(expected):
             return math.isnan(actual)
         case str(), float():

@@ -212,8 +212,9 @@ class Written:
     def check(self, row: Row) -> None:
         rebuilt = self.registered()
         rebuild(rebuilt, row.fields, is_json=False)
-        expected = converted(self.producer.FromString(self.body))
-        actual = converted(self.producer.FromString(rebuilt.SerializeToString()))
+        pool = self.registered.DESCRIPTOR.file.pool
+        expected = converted(self.producer.FromString(self.body), pool)
+        actual = converted(self.producer.FromString(rebuilt.SerializeToString()), pool)
         if actual.SerializeToString(deterministic=True) != expected.SerializeToString(deterministic=True):
             raise AssertionError(difference(expected, actual))
 
@@ -224,8 +225,8 @@ def difference(expected: Any, actual: Any) -> str:
     return f"expected {[first for first, _ in lines]}, rebuilt {[second for _, second in lines]}"
 
 
-def converted(message: Any) -> Any:
-    """Cuts times to microseconds, and removes fields that are JSON's null."""
+def converted(message: Any, registered: Any) -> Any:
+    """Cuts times to microseconds. Removes fields that are JSON's null, or a written default by the pool of the `registered` schema."""
     if message.DESCRIPTOR.full_name == TIMESTAMP:
         message.nanos -= message.nanos % 1000
     for field, value in message.ListFields():
@@ -234,10 +235,17 @@ def converted(message: Any) -> Any:
         else:
             parts = [] if not field.message_type else list(value) if field.is_repeated else [value]
         for part in parts:
-            converted(part)
+            converted(part, registered)
+        if field.is_repeated and not is_map(field) and list(value) == [""] and has_implicit_default(field, registered):
+            message.ClearField(field.name)
         if parts and not field.is_repeated and field.message_type.full_name == JSON_TYPES[1] and value.HasField("null_value"):
             message.ClearField(field.name)
     return message
+
+
+def has_implicit_default(field: Any, registered: Any) -> bool:
+    known = registered.FindMessageTypeByName(field.containing_type.full_name).fields_by_number.get(field.number)
+    return known is not None and not known.is_repeated and not known.has_presence
 
 
 def rebuild(message: Any, cell: Any, is_json: bool) -> None:

@@ -100,7 +100,14 @@ fn value(kind: &Type, raw: &RawValue, budget: &mut Budget) -> Result<Value, Valu
             calendar::parse_date(text).and_then(|days| days.try_into().ok()).map(Value::Date)
         }
         (&Type::Timestamp { utc }, Json::String(text)) => {
-            Syntax::Complete.timestamp(text).map(|nanos| Value::Timestamp { nanos, utc })
+            let has_offset = matches!(text.as_bytes(), [.., b'+' | b'-', _, _, b':', _, _]);
+            Syntax::Complete.timestamp(text).map(|nanos| {
+                if utc && has_offset {
+                    Value::ZonedTime(text.clone())
+                } else {
+                    Value::Timestamp { nanos, utc }
+                }
+            })
         }
         (Type::List(kind), Json::Array(items)) => {
             Some(Value::List(items.iter().map(|raw| value(kind, raw, budget)).collect::<Result<_, _>>()?))

@@ -78,6 +78,7 @@ impl Target {
         use Primitive as P;
         match (value, self.kind) {
             (Value::String(text), P::Int | P::Long) if text.contains(['.', 'e', 'E']) => true,
+            (Value::String(text), P::Boolean) => !matches!(text.as_str(), "true" | "false"),
             (Value::String(text) | Value::Json(text), _) => self.rounds_text(text),
             (Value::Decimal { scale, .. }, P::Decimal { scale: own, .. }) if *scale <= own => false,
             (Value::Decimal { .. }, P::Decimal { .. } | P::Float | P::Double) => {

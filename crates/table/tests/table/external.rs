@@ -115,7 +115,7 @@ fn comparable(value: &Value) -> serde_json::Value {
         }
         Value::List(items) => items.iter().map(comparable).collect(),
         Value::Map(entries) => entries.iter().map(|(key, value)| (key, comparable(value))).collect(),
-        Value::Unsigned(_) | Value::Json(_) => unreachable!("not generated"),
+        Value::Unsigned(_) | Value::ZonedTime(_) | Value::Json(_) => unreachable!("not generated"),
     }
 }
 

@@ -10,6 +10,7 @@ use carnax_table::{Change, Content, Record, Rules, Survey, Unwrapper};
 use serde_json::json;
 
 use crate::bucket::{Bucket, decoded, object, plain, record, struct_of};
+use crate::database::Database;
 use crate::random::Random;
 
 fn append(bucket: &mut Bucket, kind: Type, values: &[Value]) {
@@ -96,6 +97,8 @@ fn a_row_keeps_the_value_if_a_column_would_change_it() {
         ((Type::Long, Value::String("007".into())), "7", "encoded", 0),
         ((Type::Long, Value::String(String::new())), "null", "encoded", 0),
         ((Type::Long, Value::String("1.5".into())), "null", "encoded", 1),
+        ((Type::Boolean, Value::String("true".into())), "true", "null", 0),
+        ((Type::Boolean, Value::String("TRUE".into())), "true", "encoded", 0),
         (undeclared, "{a: 1}", "encoded", 1),
     ] {
         let mut bucket = Bucket::new();
@@ -126,6 +129,22 @@ fn a_rebuild_replaces_inferred_types_by_declared_ones() {
         ["a_2 struct<b: long>", "a.b long", "at timestamptz"]
     );
     assert_eq!(["a_2", "a.b", "at"].map(|name| bucket.column(name)), [["{b: 1}"], ["2"], ["1000000"]]);
+}
+
+#[test]
+fn a_column_of_texts_keeps_the_zone_of_a_time_with_a_schema() {
+    let json = br#"{"at": "1970-01-01T02:00:01+02:00"}"#;
+    let schema = r#"{"type": "object", "properties": {"at": {"type": "string", "format": "date-time"}}}"#;
+    let Decoded { kind, value, .. } =
+        Schema::parse(Format::Json, schema, &[]).unwrap().decode_plain(json).unwrap();
+    assert_eq!(value.to_json(), r#"{"at":"1970-01-01T00:00:01Z"}"#, "keys are compared in this form");
+
+    let records = [record(0, json, Content::Declared { kind: &kind, value: &value })];
+    let mut database = Database::new();
+    let columns = database.pin("at", "string").survey(&records);
+    let runs = vec![database.bucket.write(&columns, &records, Vec::new())];
+    database.bucket.commit(&Change::Append { columns, runs, skipped: 0 });
+    assert_eq!(database.column("at"), ["1970-01-01T02:00:01+02:00"]);
 }
 
 #[test]
