@@ -133,6 +133,14 @@ fn doctor_continues_after_a_failure_and_gives_advice() {
 }
 
 #[test]
+fn doctor_does_not_blame_a_frontend_for_a_malformed_url() {
+    let output = carnax(&["--endpoint", "http://ada:secret@127.0.0.1:1", "doctor"]);
+    assert!(!output.status.success());
+    assert_eq!(text(&output.stdout), "");
+    assert!(text(&output.stderr).contains("endpoint"), "{}", text(&output.stderr));
+}
+
+#[test]
 fn a_read_only_doctor_writes_nothing_and_reports_skipped_checks() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let store = format!("file://{}", folder.path().display());

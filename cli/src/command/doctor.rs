@@ -95,7 +95,10 @@ impl Doctor {
     ) -> anyhow::Result<()> {
         let connect_timeout = global.connect_timeout.min(CONNECT_TIMEOUT_MAX);
         let global = &GlobalOptions { connect_timeout, ..global.clone() };
+        // A malformed token or URL would otherwise look like a frontend that is down.
+        global.admin_for_diagnosis()?;
         wait_for_formation(global).await;
+
         let mut findings = Findings::new(out, checks);
         let mut running = Vec::new();
         for endpoint in &global.endpoint {
