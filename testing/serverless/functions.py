@@ -11,7 +11,7 @@ import uuid
 from typing import Any
 
 from harness.process import Process
-from harness.waiting import DEADLINE_SECONDS
+from harness.waiting import DEADLINE_SECONDS, wait_for
 from listeners import HttpHandler, Listener
 
 # Of the event and of the response.
@@ -157,6 +157,16 @@ class Function:
         with self.lock:
             while self.idle:
                 self.end(self.idle.pop())
+
+    def replace_environments(self) -> None:
+        """Ends all current environments, the busy ones after their invocation."""
+        former = list(self.environments)
+
+        def have_ended() -> bool:
+            self.end_idle_environments()
+            return not any(environment in self.environments for environment in former)
+
+        wait_for(f"end of the processes of {self.name}", have_ended)
 
     def end(self, environment: Environment) -> None:
         self.environments.remove(environment)

@@ -74,7 +74,7 @@ def on_lambda(programs: Programs, nodes: int, deployment: Deployment) -> Iterato
             has_kafka=False,
             alerts=Alarms(cluster).firing,
             set_workers=lambda runs: set_workers(cluster, runs),
-            drop_caches=cluster.function("http-tokens").end_idle_environments,
+            drop_caches=cluster.function("http-tokens").replace_environments,
         )
 
 
