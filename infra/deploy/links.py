@@ -104,6 +104,9 @@ class Links:
 
     def check_declarations(self) -> None:
         manifest = self.target.manifest
+        if undeployed := [name for name in [*manifest.workers, *manifest.wakeups] if name not in self.outputs["wakeup_queues"]]:
+            raise Failure(f"the deployment lacks {', '.join(undeployed)} of this file: use its current file, or run {self.target.command('up')}")
+
         repair = f"{self.target.command('up')} restores it"
         queue_topics = {name: queue.topics for name, queue in manifest.queues.items()}
         for topic, name, *_ in declarations.wakeups_of(manifest, queue_topics, self.outputs["wakeup_queues"]):

@@ -216,6 +216,8 @@ class Verdicts(Case):
         for text, fault in faults.items():
             with mock.patch.dict(found, fault):
                 self.assertRaisesRegex(Failure, text, check)
+        with mock.patch.dict(outputs, wakeup_queues={}):
+            self.assertRaisesRegex(Failure, "the deployment lacks w of this file", links.check_declarations)
 
     def test_a_check_deletes_no_topic_of_the_user(self) -> None:
         carnax = mock.Mock(json=lambda *_: [{"name": "check", "config": {"table.mode": "columns"}}])

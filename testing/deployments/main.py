@@ -149,7 +149,8 @@ class Scenario:
         self.run("down", "a/staging.toml")
         assert self.inventory() == shop, self.inventory() ^ shop
         self.order(4)
-        self.run("check", "b/carnax.toml")
+        assert "the deployment lacks audit of this file" in self.run("check", "b/carnax.toml", fails=True)
+        self.run("check", "c/carnax.toml")
         self.run("down", "a/carnax.toml", fails=True, until=lambda output: signal.SIGTERM if output.count("Destruction complete") > 60 else None)
         self.run("down", "b/carnax.toml")
         assert self.inventory() == {STATE_BUCKET, "own"}, self.inventory()
