@@ -162,7 +162,7 @@ def is_same(actual: Any, expected: Any) -> bool:
             return actual.keys() == expected.keys() and all(is_same(actual[name], expected[name]) for name in actual)
         case list(), list():
             return len(actual) == len(expected) and all(map(is_same, actual, expected))
-        case str(), str() if is_time_in_utc(actual, expected):
+        case str(), str() if actual == expected or is_time_in_utc(actual, expected):
             return True
         case float(), float() if math.isnan(expected):
             return math.isnan(actual)
