@@ -83,16 +83,17 @@ async fn a_stalled_connection_is_closed_if_another_one_waits_for_its_memory() {
 async fn half_sent_appends_give_way_to_others_and_the_wait_is_reported() {
     let frontend = start_with(|settings| {
         on_any_port(settings);
-        settings.append.append_memory_bytes = 1 << 20;
+        settings.append.append_memory_bytes = 32 << 20;
         settings.http.body_timeout = Duration::from_secs(3_600);
     })
     .await;
     frontend.create_topic("t", 1).await;
+    frontend.metadata.take_outcomes();
 
     let mut stalled = Vec::new();
     for _ in 0..4 {
         let mut kafka = KafkaClient::connect(&frontend).await;
-        let start_of_produce = [&MIB.to_be_bytes()[..], &[0, 0, 0, 9], &[0; 100]].concat();
+        let start_of_produce = [&(32 * MIB).to_be_bytes()[..], &[0, 0, 0, 9], &[0; 100]].concat();
         kafka.stream.write_all(&start_of_produce).await.unwrap();
         stalled.push(kafka);
     }

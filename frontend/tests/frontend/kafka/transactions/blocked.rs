@@ -22,9 +22,12 @@ async fn hide_a_record(frontend: &Frontend) -> (Producer, String) {
     let key = keys.find(|key| partition_of(key.as_bytes(), 2).0 == 1).unwrap();
     let record = json!({"key": key, "value": "hidden", "partition": 0});
     frontend.post("/v1/topics/t/records", json!({"records": [record]})).await.ok();
+
+    frontend.metadata.take_outcomes();
     (producer, key)
 }
 
+/// The requests since the record was hidden.
 async fn reported(frontend: &Frontend, feature: &str) -> Outcomes {
     sleep(Duration::from_secs(2)).await;
     frontend.metadata.take_outcomes().remove(feature).unwrap()
