@@ -23,6 +23,8 @@ use futures::{StreamExt, TryStreamExt};
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The size of all cached metadata files.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The error about a missing or damaged file begins with these words.
+pub const DAMAGED_FILE: &str = "damaged table file";
 const CONCURRENT_GETS: usize = 8;
 const CONCURRENT_PUTS: usize = 32;
 
@@ -141,7 +143,6 @@ pub(super) fn unavailable(error: &ObjectStoreError) -> Problem {
 }
 
 pub(super) fn damaged(key: &str, reason: impl Display) -> Problem {
-    let detail =
-        format!("damaged table file {key}: {reason}; restore it, or drop the table and enable it again");
+    let detail = format!("{DAMAGED_FILE} {key}: {reason}; restore it, or drop the table and enable it again");
     Problem::new(ErrorCode::DamagedBatch, detail)
 }

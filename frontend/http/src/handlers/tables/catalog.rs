@@ -11,9 +11,10 @@ use axum::{Extension, Json};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::health::requests::note_problem;
 use carnax_frontend_services::{Deadline, Services};
 use carnax_frontend_tables::table::Tables;
-use carnax_frontend_tables::table::files::metadata_key;
+use carnax_frontend_tables::table::files::{DAMAGED_FILE, metadata_key};
 use carnax_rpc::TopicRef;
 use carnax_rpc::acl::{Operation, Resource};
 use http::header::CACHE_CONTROL;
@@ -141,11 +142,15 @@ pub(crate) async fn load(
 
 /// DuckDB repeats a request after a server error, and then shows only its status. A stopped table must show its reason.
 fn as_refusal(problem: Problem) -> Problem {
-    if problem.code == ErrorCode::DamagedBatch {
-        Problem { code: ErrorCode::Conflict, ..problem }
-    } else {
-        problem
+    if problem.code != ErrorCode::DamagedBatch {
+        return problem;
     }
+
+    // A stopped table has its own concern, but a damaged file is noticed only by those who read it.
+    if problem.detail.starts_with(DAMAGED_FILE) {
+        note_problem(&problem);
+    }
+    Problem { code: ErrorCode::Conflict, ..problem }
 }
 
 /// Some clients split the name of a topic at its dots, and send the first parts as levels of the namespace.

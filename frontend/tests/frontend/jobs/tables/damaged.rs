@@ -104,3 +104,21 @@ async fn a_lost_data_file_fails_the_export_until_a_rebuild() {
     frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
     assert_eq!(numbers(&frontend).await, [1, 2]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_query_that_a_missing_table_file_fails_counts_for_the_status() {
+    let writer = start_with_table(json!({})).await;
+    put(&writer, "a", Some(1)).await;
+    load(&writer).await;
+    let mut files = Vec::from_iter(keys(&writer.store).await);
+    files.retain(|key| key.ends_with(".metadata.json"));
+    writer.store.delete_many(&files).await.remove(0).unwrap();
+
+    let frontend = writer.start_another().await;
+    frontend.metadata.take_outcomes();
+    put(&frontend, "b", Some(2)).await;
+    assert_eq!(frontend.get(LOAD).await.json()["error"]["code"], 409);
+
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert_eq!(frontend.metadata.take_outcomes()["tables"].failed, 1);
+}
