@@ -1,5 +1,6 @@
 //! Starts frontends and sends HTTP requests to them.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use carnax_core::time::Timestamp;
 use carnax_frontend::{Components, Listening, Role, Settings, run};
 use carnax_object_store::{FaultStore, MemoryStore, ObjectStore as _};
 use carnax_platform::entropy::SystemEntropy;
+use carnax_rpc::outcome::Outcomes;
 use carnax_sqs::{MemoryQueues, Queues};
 use carnax_test_support::{Deadline, TestClock};
 use http::{HeaderMap, Request, StatusCode};
@@ -183,6 +185,12 @@ impl Frontend {
         assert_eq!(response.status, StatusCode::OK, "{response:?}");
         let records = response.json()["records"].as_array().unwrap().clone();
         records.iter().map(|record| record["value"].as_str().unwrap().to_owned()).collect()
+    }
+
+    /// Lets two reports pass on the paused clock, and returns the requests since the last call. The first call returns none.
+    pub async fn reported(&self) -> BTreeMap<String, Outcomes> {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        self.metadata.take_outcomes()
     }
 
     /// Returns the value of a metric. The name may include labels, but not the prefix `carnax_frontend_`.

@@ -1,14 +1,13 @@
 //! Goal: the reports of a frontend show the failures and stalls of its clients in each protocol, and nothing else.
 //! Method: a store with faults, a paused clock, and the sums that the metadata node has received.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::record::Compression;
 use carnax_object_store::{Fault, Verb};
 use carnax_rpc::outcome::Outcomes;
 use http::StatusCode;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::client::{KafkaClient, fetch, produce};
 use super::{on_any_port, start_with};
@@ -20,15 +19,9 @@ async fn start() -> Frontend {
     let frontend = start_with(on_any_port).await;
     frontend.create_topic("t", 1).await;
     frontend.append("t", "first").await.unwrap();
-    reported(&frontend).await;
-    reported(&frontend).await;
+    frontend.reported().await;
+    frontend.reported().await;
     frontend
-}
-
-/// The requests since the last call.
-async fn reported(frontend: &Frontend) -> BTreeMap<String, Outcomes> {
-    sleep(2 * SECOND).await;
-    frontend.metadata.take_outcomes()
 }
 
 /// Returns the error.
@@ -45,7 +38,7 @@ async fn denied_appends_fail_with_their_cause() {
     frontend.append("t", "http").await.unwrap_err();
     assert_ne!(append(&mut kafka, "t", "kafka").await, 0);
 
-    let appends = &reported(&frontend).await["append"];
+    let appends = &frontend.reported().await["append"];
     assert_eq!((appends.total, appends.failed), (2, 2));
     let error = appends.last_error.as_deref().unwrap();
     assert!(error.starts_with("object_store_unavailable: ") && error.contains("denied"), "{error}");
@@ -59,7 +52,7 @@ async fn denied_reads_fail_also_inside_a_successful_response() {
 
     let partitions = serde_json::json!({"partitions": [{"topic": "t", "partition": 0, "offset": 0}]});
     assert_eq!(reader.post("/v1/fetch", partitions).await.status, StatusCode::OK);
-    let reads = &reported(&reader).await["read"];
+    let reads = &reader.reported().await["read"];
     assert_eq!((reads.total, reads.failed), (1, 1));
 }
 
@@ -69,13 +62,13 @@ async fn appends_that_hang_count_while_they_wait_and_if_their_client_gives_up() 
     let mut kafka = KafkaClient::connect(&frontend).await;
     frontend.store.script(Verb::PutIfAbsent, [Fault::delay(6 * SECOND)]);
     assert_eq!(append(&mut kafka, "t", "slow").await, 0);
-    let appends = &reported(&frontend).await["append"];
+    let appends = &frontend.reported().await["append"];
     assert!(appends.slow == 1 && appends.stalled >= 2 && appends.failed == 0, "{appends:?}");
     assert!(appends.last_error.as_ref().unwrap().contains("object store is slow"), "{appends:?}");
 
     frontend.store.script(Verb::PutIfAbsent, [Fault::delay(SECOND * 5 / 2)]);
     assert!(timeout(2 * SECOND, frontend.append("t", "impatient")).await.is_err());
-    let appends = &reported(&frontend).await["append"];
+    let appends = &frontend.reported().await["append"];
     assert!(appends.last_error.as_ref().unwrap().starts_with("the client gave up"), "{appends:?}");
 }
 
@@ -98,7 +91,7 @@ async fn mistakes_quotas_and_long_polls_are_only_counted() {
     frontend.append("limited", "over").await.unwrap_err().problem("too_many_requests");
     assert_eq!(append(&mut kafka, "limited", "delayed").await, 0);
 
-    let features = reported(&frontend).await;
+    let features = frontend.reported().await;
     assert_eq!(["append", "read", "queues"].map(|feature| features[feature].total), [5, 2, 2]);
     for (feature, Outcomes { failed, slow, stalled, last_error, .. }) in features {
         assert_eq!((failed, slow, stalled, last_error), (0, 0, 0, None), "{feature}");

@@ -106,8 +106,7 @@ async fn half_sent_appends_give_way_to_others_and_the_wait_is_reported() {
         kafka.assert_closed().await;
     }
 
-    sleep(Duration::from_secs(2)).await;
-    let appends = &frontend.metadata.take_outcomes()["append"];
+    let appends = &frontend.reported().await["append"];
     assert!(appends.slow > 0 && appends.stalled > 0, "{appends:?}");
     frontend.stop().await;
 }

@@ -118,7 +118,5 @@ async fn a_query_that_a_missing_table_file_fails_counts_for_the_status() {
     frontend.metadata.take_outcomes();
     put(&frontend, "b", Some(2)).await;
     assert_eq!(frontend.get(LOAD).await.json()["error"]["code"], 409);
-
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-    assert_eq!(frontend.metadata.take_outcomes()["tables"].failed, 1);
+    assert_eq!(frontend.reported().await["tables"].failed, 1);
 }

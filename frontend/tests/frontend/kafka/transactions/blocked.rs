@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use carnax_core::partitioner::partition_of;
-use carnax_rpc::outcome::Outcomes;
 use http::StatusCode;
 use serde_json::json;
 use tokio::time::sleep;
@@ -27,12 +26,6 @@ async fn hide_a_record(frontend: &Frontend) -> (Producer, String) {
     (producer, key)
 }
 
-/// The requests since the record was hidden.
-async fn reported(frontend: &Frontend, feature: &str) -> Outcomes {
-    sleep(Duration::from_secs(2)).await;
-    frontend.metadata.take_outcomes().remove(feature).unwrap()
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_read_by_key_waits_for_a_short_transaction_and_names_a_long_one() {
     let frontend = start().await;
@@ -41,7 +34,7 @@ async fn a_read_by_key_waits_for_a_short_transaction_and_names_a_long_one() {
     let path = format!("/v1/topics/t/key?key={key}");
 
     assert_eq!(frontend.get(&path).await.problem("unavailable")["reason"], "key_behind_transaction");
-    let reads = reported(&frontend, "read").await;
+    let reads = &frontend.reported().await["read"];
     assert_eq!((reads.failed, reads.slow, reads.stalled), (0, 0, 0), "{reads:?}");
 
     let commit = async {
@@ -63,6 +56,6 @@ async fn a_purge_names_the_transaction() {
 
     let problem = frontend.post("/v1/queues/q/purge", json!({})).await.problem("too_many_requests");
     assert!(problem["detail"].as_str().unwrap().contains("open transaction"), "{problem}");
-    assert_eq!(reported(&frontend, "queues").await.failed, 0);
+    assert_eq!(frontend.reported().await["queues"].failed, 0);
     frontend.stop().await;
 }
