@@ -7,7 +7,6 @@ import contextlib
 import io
 import json
 import os
-import socket
 import sys
 import tempfile
 import threading
@@ -20,6 +19,7 @@ import checks
 import upgrade
 from background import Background
 from commands import INFRA, CommandLine, Failure, run
+from harness.ports import free_port
 from plan import Plan
 
 PROGRAMS = Path(sys.argv.pop()).resolve()
@@ -34,12 +34,6 @@ esac
 """
 
 
-def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
-
-
 class Replacement(unittest.TestCase):
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -48,7 +42,7 @@ class Replacement(unittest.TestCase):
         self.enterContext(contextlib.redirect_stderr(self.output))
         self.enterContext(mock.patch.dict(os.environ, {"PATH": f"{self.folder}:{os.environ['PATH']}"}))
 
-        frontend, *self.addresses = free_addresses(4)
+        frontend, *self.addresses = [f"127.0.0.1:{free_port()}" for _ in range(4)]
         (self.folder / "addresses").write_text(json.dumps(self.addresses))
         (self.folder / "terraform").write_text(TERRAFORM)
         (self.folder / "terraform").chmod(0o755)

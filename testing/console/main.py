@@ -13,7 +13,7 @@ import failures
 import jobs
 import layout
 import overview
-from harness.browser import Browser
+from harness.browser import chromium
 from harness.network import Loopback
 from harness.process import Process
 from harness.servers import TOKEN, Server
@@ -44,12 +44,7 @@ def printed(process: Process, pattern: str) -> str:
 def signed_in(server: Server, pictures: pathlib.Path | None) -> Iterator[Page]:
     with contextlib.ExitStack() as cleanup:
         folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="carnax-browser-", ignore_cleanup_errors=True)))
-        driver = Process("chromedriver", pathlib.Path("chromedriver"), folder)
-        driver.arguments, driver.settings = ["--port=0"], {"HOME": str(folder), "TZ": "Asia/Kolkata"}
-        driver.start()
-        cleanup.callback(driver.kill)
-        browser = Browser(int(printed(driver, r"successfully on port (\d+)\.")), folder / "profile")
-        cleanup.callback(browser.close)
+        browser = cleanup.enter_context(chromium(folder, TZ="Asia/Kolkata"))
 
         page = Page(browser, f"http://{server.http_address}/console")
         page.pictures = pictures

@@ -1,13 +1,11 @@
 """Checks that the offsets which a recovery skips count as no records, in the API, the command line and the console."""
 
 import contextlib
-import pathlib
 import re
 from collections.abc import Iterator
 from typing import Any
 
-from harness.browser import Browser
-from harness.process import Process
+from harness.browser import Browser, chromium
 from harness.servers import TOKEN, Cluster
 from harness.waiting import wait_for
 
@@ -86,14 +84,7 @@ def run(browser: Browser, script: str, *arguments: object) -> None:
 
 @contextlib.contextmanager
 def console(cluster: Cluster) -> Iterator[Browser]:
-    driver = Process("chromedriver", pathlib.Path("chromedriver"), cluster.folder)
-    driver.arguments, driver.settings = ["--port=0"], {"HOME": str(cluster.folder)}
-    with contextlib.ExitStack() as cleanup:
-        driver.start()
-        cleanup.callback(driver.kill)
-        port = wait_for("the start of ChromeDriver", lambda: re.search(r"successfully on port (\d+)\.", driver.log.read_text()))[1]
-        browser = Browser(int(port), cluster.folder / "profile")
-        cleanup.callback(browser.close)
+    with chromium(cluster.folder) as browser:
         if cluster.has_tokens:
             browser.open(f"http://{cluster.frontends[0].http_address}/console/icon.svg")
             run(browser, "sessionStorage.setItem('carnax-token', arguments[0])", TOKEN)

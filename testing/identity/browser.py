@@ -3,20 +3,19 @@
 import contextlib
 import os
 import pathlib
-import re
 from collections.abc import Iterator
 from typing import Any
 
 import httpx
 
-from harness.process import Process
+from harness.browser import chromedriver
 from harness.waiting import wait_for
 
 OPTIONS = ["--headless=new", "--disable-gpu", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND , EXCLUDE 127.*", "--window-size=1280,700"]
 
 
 class Browser:
-    def __init__(self, port: str) -> None:
+    def __init__(self, port: int) -> None:
         self.client, self.url = httpx.Client(trust_env=False, timeout=120), f"http://127.0.0.1:{port}/session"
         options = {"goog:chromeOptions": {"args": OPTIONS + ["--no-sandbox"] * (os.getuid() == 0)}}
         self.url += "/" + self.post("", capabilities={"alwaysMatch": options})["sessionId"]
@@ -50,11 +49,7 @@ class Browser:
 
 @contextlib.contextmanager
 def chromium(folder: pathlib.Path) -> Iterator[Browser]:
-    driver = Process("chromedriver", pathlib.Path("chromedriver"), folder)
-    driver.arguments, driver.settings = ["--port=0"], {"HOME": str(folder)}
-    with contextlib.ExitStack() as stack:
-        driver.start()
-        stack.callback(driver.kill)
-        browser = Browser(wait_for("chromedriver", lambda: re.search(r"successfully on port (\d+)", driver.log.read_text()))[1])
+    with chromedriver(folder) as port, contextlib.ExitStack() as stack:
+        browser = Browser(port)
         stack.callback(browser.client.delete, browser.url)
         yield browser

@@ -5,7 +5,6 @@ import pathlib
 import re
 import shutil
 import signal
-import socket
 import time
 from typing import Any
 
@@ -16,6 +15,7 @@ from callers import with_jwt
 from harness import terminal
 from harness.network import Loopback
 from harness.page import block
+from harness.ports import free_port
 from harness.process import Process
 from harness.providers import configure
 from harness.servers import TOKEN, Cluster
@@ -171,8 +171,7 @@ def run(programs: pathlib.Path, short: bool) -> None:
         return print("left out: single sign-on (there is no oidc-provider or chromedriver)")
     with Cluster(programs, programs / "carnax-s3-test-server", Loopback()) as cluster:
         # The provider sends a browser without TLS only to this address.
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            cluster.frontends[0].http_address = cluster.frontends[0].arguments[1] = f"127.0.0.1:{free.getsockname()[1]}"
+        cluster.frontends[0].http_address = cluster.frontends[0].arguments[1] = f"127.0.0.1:{free_port()}"
         sign_on = SingleSignOn(cluster)
         with chromium(cluster.folder) as browser:
             sign_on.sign_in(browser)

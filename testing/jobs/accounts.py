@@ -2,13 +2,11 @@
 
 import contextlib
 import json
-import pathlib
 import re
 from collections.abc import Iterator
 from typing import Any
 
-from harness.browser import Browser
-from harness.process import Process
+from harness.browser import Browser, chromium
 from harness.servers import TOKEN, Cluster
 from harness.waiting import wait_for
 from model import Fate, Model
@@ -96,12 +94,7 @@ def describe(model: Model) -> Any:
 
 @contextlib.contextmanager
 def console(cluster: Cluster) -> Iterator[Browser]:
-    driver = Process("chromedriver", pathlib.Path("chromedriver"), cluster.folder)
-    driver.arguments, driver.settings = ["--port=0"], {"HOME": str(cluster.folder)}
-    cluster.clients.append(driver)
-    driver.start()
-    port = wait_for("start of ChromeDriver", lambda: re.search(r"successfully on port (\d+)\.", driver.log.read_text()))[1]
-    with contextlib.closing(Browser(int(port), cluster.folder / "profile")) as browser:
+    with chromium(cluster.folder) as browser:
         browser.open(f"http://{cluster.frontends[0].http_address}/console")
         # The refusal of the first request removes the token, also one that was stored since.
         wait_for("the sign-in form", lambda: run_script(browser, "return document.title.startsWith('Sign in')"))

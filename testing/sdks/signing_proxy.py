@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pyiceberg.catalog import load_catalog
 
 from gateway import Exchange, Gateway, credentials
-from harness.browser import Browser
+from harness.browser import chromium
 from harness.network import Loopback
 from harness.process import Process
 from harness.servers import TOKEN, Cluster
@@ -158,11 +158,6 @@ def an_engine_reads_without_credentials(proxy: Proxy, cluster: Cluster) -> None:
 
 
 def only_the_console_acts_in_a_browser(proxy: Proxy, gateway: Gateway, cluster: Cluster) -> None:
-    driver = Process("chromedriver", pathlib.Path("chromedriver"), cluster.folder)
-    driver.arguments = ["--port=0"]
-    driver.settings = {"HOME": str(cluster.folder)}
-    browser = Browser(int(start(cluster, driver, r"successfully on port (\d+)\.")), cluster.folder / "profile")
-
     url = f"http://{proxy.address}/v1/topics/orders/records"
     body = json.dumps(json.dumps({"records": [{"value": "{}"}]}))
     requests = f"""Promise.allSettled([
@@ -174,7 +169,7 @@ def only_the_console_acts_in_a_browser(proxy: Proxy, gateway: Gateway, cluster: 
     (cluster.folder / "site/index.html").write_text(f"<body><script>{requests}.then(() => document.body.append('done'))</script>")
     files = functools.partial(http.server.SimpleHTTPRequestHandler, directory=cluster.folder / "site")
 
-    with contextlib.closing(browser), http.server.ThreadingHTTPServer(("127.0.0.1", 0), files) as site:
+    with chromium(cluster.folder) as browser, http.server.ThreadingHTTPServer(("127.0.0.1", 0), files) as site:
         threading.Thread(target=site.serve_forever, daemon=True).start()
         before = len(gateway.signed)
         browser.open(f"http://127.0.0.1:{site.server_port}/")

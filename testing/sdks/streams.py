@@ -19,7 +19,7 @@ from typing import Any
 import httpx
 from carnax import AsyncCarnax, Carnax, CarnaxError, StreamChunk
 
-from harness.browser import Browser
+from harness.browser import Browser, chromium
 from harness.process import Process
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
@@ -180,17 +180,12 @@ def start(programs: pathlib.Path, cleanup: contextlib.ExitStack) -> Clients:
     server = Process("carnax", programs / "carnax", folder)
     server.arguments = ["dev", f"--dir={folder}/data", "--listen=127.0.0.1:0", "--kafka-listen=127.0.0.1:0", f"--cors-origins={origin}"]
     server.settings = {"CARNAX_ADMIN_TOKEN": TOKEN}
-    driver = Process("chromedriver", pathlib.Path("chromedriver"), folder)
-    driver.arguments, driver.settings = ["--port=0"], {"HOME": str(folder)}
+    cleanup.callback(server.kill)
+    server.start()
+    pattern = r"export CARNAX_ENDPOINT=(.*)\n"
+    endpoint = wait_for("the start of carnax", lambda: re.search(pattern, server.log.read_text()) if server.running() else None)[1]
 
-    def output(process: Process, pattern: str) -> str:
-        cleanup.callback(process.kill)
-        process.start()
-        return wait_for(f"the start of {process.name}", lambda: re.search(pattern, process.log.read_text()) if process.running() else None)[1]
-
-    endpoint = output(server, r"export CARNAX_ENDPOINT=(.*)\n")
-    browser = Browser(int(output(driver, r"successfully on port (\d+)\.")), folder / "profile")
-    cleanup.callback(browser.close)
+    browser = cleanup.enter_context(chromium(folder))
     browser.call("POST", "/timeouts", {"script": round(DEADLINE_SECONDS * 1_000)})
     browser.open(origin)
     clients = Clients(endpoint, browser)

@@ -8,7 +8,6 @@ The argument "README.md#Try it" follows only the section with that heading.
 import contextlib
 import os
 import pathlib
-import random
 import re
 import shlex
 import shutil
@@ -21,22 +20,21 @@ import cargo
 import deployment
 import function_url
 from harness import terminal
-from harness.browser import Browser
+from harness.browser import Browser, chromium
 from harness.page import Command, File, Server, View, matches, parse, read
+from harness.ports import free_port
 from harness.process import Process
 from harness.terminal import STEP_SECONDS
 from harness.waiting import wait_for
 
-HTTP, KAFKA, WEB, DRIVER, LOCALSTACK = "8080", "9092", "8000", "9515", "4566"
-# Some ports stay unused for minutes, so they are below those that the system assigns to other programs.
-PORTS = range(12_000, 20_000)
+HTTP, KAFKA, WEB, LOCALSTACK = "8080", "9092", "8000", "4566"
 DEPLOY_SECONDS = 900
 
 
 class Reader:
     def __init__(self, programs: pathlib.Path, folder: pathlib.Path, cleanup: contextlib.ExitStack) -> None:
         self.programs, self.folder, self.cleanup = programs, folder, cleanup
-        self.ports = free_ports([HTTP, KAFKA, WEB, DRIVER, LOCALSTACK])
+        self.ports = {name: free_port() for name in [HTTP, KAFKA, WEB, LOCALSTACK]}
         self.browser: Browser | None = None
         self.environment = {
             "PATH": f"{programs}:{os.environ['PATH']}",
@@ -103,9 +101,7 @@ class Reader:
 
     def open_browser(self) -> Browser:
         if self.browser is None:
-            self.start(f"chromedriver --port={self.ports[DRIVER]}")
-            self.browser = Browser(self.ports[DRIVER], self.folder / "profile")
-            self.cleanup.callback(self.browser.close)
+            self.browser = self.cleanup.enter_context(chromium(self.folder))
         return self.browser
 
     def view(self, step: View) -> None:
@@ -118,17 +114,6 @@ class Reader:
         except AssertionError as error:
             error.add_note(f"the page shows {browser.text()!r}")
             raise
-
-
-def free_ports(names: list[str]) -> dict[str, int]:
-    candidates = random.sample(PORTS, len(PORTS))
-    return dict(zip(names, filter(is_free, candidates), strict=False))
-
-
-def is_free(port: int) -> bool:
-    with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-        return True
-    return False
 
 
 def wait_for_url(url: str) -> None:

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use carnax_test_support::free_port;
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -62,16 +63,18 @@ impl Browser {
             .map(|name| (name.to_owned(), home.clone()))
             .into();
         environment.push(("PATH".to_owned(), std::env::var("PATH").unwrap_or_default()));
+
+        // With port 0, the driver would take a free port of IPv6, and exit if that number is in use on IPv4.
+        let port = free_port();
         let mut driver =
-            Process::new(DRIVER, &program, vec!["--port=0".to_owned()], environment, folder.path());
+            Process::new(DRIVER, &program, vec![format!("--port={port}")], environment, folder.path());
         driver.start()?;
-        let port = wait::until("chromedriver prints its port", async || {
+        wait::until("chromedriver starts", async || {
             driver.check()?;
-            let log = driver.log();
-            let port = log.split_once("started successfully on port ").map(|(_, rest)| rest);
-            Ok(port.and_then(|rest| rest.split_once('.')).map(|(port, _)| port.to_owned()))
+            Ok(driver.log().contains("started successfully").then_some(()))
         })
         .await?;
+
         let client = Client::builder(TokioExecutor::new()).build_http();
         let mut browser = Self { client, base: format!("http://127.0.0.1:{port}"), driver, _folder: folder };
         browser
