@@ -75,8 +75,10 @@ fn signal(process: &Child, name: &str) {
     assert!(status.expect("the shell starts").success());
 }
 
+/// Omits the notice about a late response, which any command can print on a busy machine.
 fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+    let text = String::from_utf8_lossy(bytes);
+    text.split_inclusive('\n').filter(|line| !line.starts_with("waiting up to ")).collect()
 }
 
 #[test]

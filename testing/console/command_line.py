@@ -93,16 +93,16 @@ def write_reports(cluster: Cluster, source: Cluster) -> None:
     password = secrets.token_hex(8)
     file = cluster.folder / "report.json"
 
-    def report(*arguments: str, **variables: str) -> Any:
+    def report(*arguments: str, timeout: str = "2", **variables: str) -> Any:
         file.unlink(missing_ok=True)
         variables |= {"AWS_SECRET_ACCESS_KEY": password, "DATABASE_URL": f"postgres://ada:{password}@db"}
-        result = carnax(cluster, "--timeout", "2", "doctor", "--report", str(file), *arguments, variables=variables)
+        result = carnax(cluster, "--timeout", timeout, "doctor", "--report", str(file), *arguments, variables=variables)
         text = file.read_text()
         assert not [secret for secret in [*planted, password] if secret in text], text
         assert result.returncode != 0, result
         return json.loads(text)
 
-    whole = report("--production")
+    whole = report("--production", timeout="20")
     assert whole["status"]["frontend_version"] == whole["command_line"]["version"] == whole["frontends"][0]["version"]
     assert any("ledger" in reason for reason in whole["status"]["reasons"])
     assert {"metadata quorum", "table ledger"} <= {finding["check"] for finding in whole["checks"]}

@@ -41,7 +41,7 @@ def run_block(code: str, folder: pathlib.Path, environment: dict[str, str], seco
     """Runs an sh block, in which each command must succeed, and returns its output. Variables that it sets are added to the environment."""
     result = execute(f"set -e\n{code}", folder, environment, seconds)
     assert result.returncode == 0, f"exit code {result.returncode}:\n{code}\n{result.stdout}"
-    return result.stdout
+    return without_waits(result.stdout)
 
 
 def start_block(name: str, code: str, folder: pathlib.Path, environment: dict[str, str]) -> Process:
@@ -68,7 +68,7 @@ def execute(code: str, folder: pathlib.Path, environment: dict[str, str], second
 def attempt(step: Command, folder: pathlib.Path, environment: dict[str, str], seconds: int) -> str | None:
     """Returns the difference from the page, if there is one."""
     result = execute(step.command, folder, environment, seconds)
-    if (result.returncode != 0) == step.must_fail() and matches(step.output, without_retries(result.stdout)):
+    if (result.returncode != 0) == step.must_fail() and matches(step.output, without_waits(result.stdout)):
         return None
     return f"$ {step.command}\nexpected:\n{step.output}actual, with exit code {result.returncode}:\n{result.stdout}"
 
@@ -80,7 +80,7 @@ def interrupt(step: Command, folder: pathlib.Path, environment: dict[str, str]) 
         shell = ["timeout", str(2 * STEP_SECONDS), "bash", "-c", step.command]
         with subprocess.Popen(shell, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
             try:
-                wait_for(f"the output of {step.command}", lambda: matches(shown, without_retries(log.read_text())), STEP_SECONDS)
+                wait_for(f"the output of {step.command}", lambda: matches(shown, without_waits(log.read_text())), STEP_SECONDS)
             except AssertionError as error:
                 error.add_note(f"expected:\n{shown}actual:\n{log.read_text()}")
                 raise
@@ -88,6 +88,6 @@ def interrupt(step: Command, folder: pathlib.Path, environment: dict[str, str]) 
                 process.send_signal(signal.SIGINT)
 
 
-def without_retries(output: str) -> str:
-    """The command line reports that it waits for a server that has only just started."""
-    return re.sub(r"^retrying for up to .*\n", "", output, flags=re.MULTILINE)
+def without_waits(output: str) -> str:
+    """The command line reports that it waits for a server that has only just started, or that runs on a busy machine."""
+    return re.sub(r"^(retrying for|waiting) up to .*\n", "", output, flags=re.MULTILINE)

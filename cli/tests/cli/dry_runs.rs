@@ -7,11 +7,6 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-/// On a busy machine, any command can report that it waits for a response.
-fn without_waits(messages: &str) -> String {
-    messages.split_inclusive('\n').filter(|line| !line.starts_with("waiting up to")).collect()
-}
-
 #[test]
 fn a_dry_run_fails_with_the_message_of_its_command() {
     let server = Server::start();
@@ -32,7 +27,7 @@ fn a_dry_run_fails_with_the_message_of_its_command() {
         "schema delete missing",
         "mirror delete missing",
     ] {
-        let message = |line: &str| without_waits(&server.fail(&words(line), b""));
+        let message = |line: &str| server.fail(&words(line), b"");
         assert_eq!(message(&format!("{command} --dry-run")), message(command), "{command}");
     }
 }
@@ -46,7 +41,7 @@ fn a_script_is_told_what_it_removes_and_in_which_cluster() {
     let messages = |line: &str| {
         let output = server.run(&words(line), b"");
         assert!(output.status.success(), "{output:?}");
-        without_waits(&text(&output.stderr))
+        text(&output.stderr)
     };
 
     assert_eq!(messages("topic alter t --config retention.ms=-1"), "");
