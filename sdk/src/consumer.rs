@@ -4,11 +4,13 @@
 // fetcher of partition 1 ─┼─▶ chunks of verified batches ─▶ Consumer ─▶ records
 // fetcher of partition … ─┘     at most two per partition     decodes one batch at a time
 
+mod budget;
 pub(crate) mod builder;
 mod chunk;
 mod decoder;
 mod error;
 mod fetcher;
+mod idle;
 mod reader;
 mod record;
 mod start;

@@ -25,7 +25,7 @@ pub use carnax_core::record::{NewRecord, RecordRefused};
 pub use crate::batches::Batches;
 
 /// The most bytes that a fetch can request, and one more batch.
-const FETCH_RESPONSE_BYTES_MAX: usize = 2 * 16 * 1024 * 1024;
+pub(crate) const FETCH_RESPONSE_BYTES_MAX: usize = 2 * 16 * 1024 * 1024;
 
 /// Appends and fetches encoded record batches, with the failover and retries of the client. Does not batch, prefetch or
 /// decode.

@@ -131,14 +131,14 @@ impl ConsumerBuilder {
             )));
         }
         let mut reader = Reader::new(self.prefetch_bytes);
-        let fetch_bytes = reader.fetch_bytes();
+        let budget = reader.budget();
         let fetcher = |partition| Fetcher {
             client: self.client.clone(),
             source: Source {
                 topic: topic.name.clone(),
                 id: TopicPartition { topic: topic.topic_id, partition },
             },
-            fetch_bytes: Arc::clone(&fetch_bytes),
+            budget: Arc::clone(&budget),
             wait: self.wait,
             reset: self.reset,
             stops_at_outage: self.stops_at_outage,

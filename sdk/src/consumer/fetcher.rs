@@ -9,6 +9,7 @@ use carnax_core::offset::Offset;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
+use super::budget::Budget;
 use super::chunk::{Chunk, Source};
 use super::error::ConsumeError;
 use super::start::{OffsetReset, Start};
@@ -23,8 +24,7 @@ const EMPTY_FETCH_TIME_MIN: Duration = Duration::from_millis(50);
 pub(crate) struct Fetcher {
     pub(crate) client: Client,
     pub(crate) source: Source,
-    /// The size of a fetch, which all partitions of a reader share.
-    pub(crate) fetch_bytes: Arc<AtomicU64>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) wait: Duration,
     pub(crate) reset: OffsetReset,
     pub(crate) stops_at_outage: bool,
@@ -43,11 +43,13 @@ impl Fetcher {
         chunks: mpsc::UnboundedSender<Chunk>,
     ) {
         let slots = Arc::new(Semaphore::new(1));
+        let mut is_idle = false;
         loop {
             let started = Instant::now();
             let source = self.source.clone();
             let requested = position;
-            let mut chunk = match Box::pin(self.fetch(&mut position)).await {
+            let is_at_end = position.0 >= high_watermark.load(Ordering::Relaxed);
+            let mut chunk = match Box::pin(self.fetch_in_turn(&mut position, is_at_end, is_idle)).await {
                 Ok(response) => {
                     high_watermark.store(response.high_watermark.0, Ordering::Relaxed);
                     Chunk::parse(source, generation, position, &response)
@@ -59,14 +61,17 @@ impl Fetcher {
                     Chunk::failed(source, generation, position, self.failure(position, error))
                 }
             };
+
             // After an offset reset, the reader needs the new position even without records.
-            if chunk.is_empty() && chunk.next_offset == requested {
+            is_idle = chunk.is_empty() && chunk.next_offset == requested;
+            if is_idle {
                 // Prevents a busy loop if the server does not wait.
                 if started.elapsed() < (self.wait / 2).max(EMPTY_FETCH_TIME_MIN) {
                     tokio::time::sleep(self.client.backoff(2)).await;
                 }
                 continue;
             }
+
             position = chunk.next_offset;
             let failed = chunk.failure.is_some();
             let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
@@ -83,14 +88,33 @@ impl Fetcher {
         Ok(self.client.admin().offset(topic.as_str(), id.partition, start).await?.offset)
     }
 
+    /// Fetches within the connections of the reader. A partition without its own long poll waits together with others.
+    async fn fetch_in_turn(
+        &mut self,
+        position: &mut Offset,
+        is_at_end: bool,
+        is_idle: bool,
+    ) -> Result<FetchResponse, RequestError> {
+        let budget = Arc::clone(&self.budget);
+        if let Some(_permit) = budget.long_poll(is_idle) {
+            return self.fetch(position, self.wait).await;
+        }
+
+        if is_at_end {
+            budget.idle_partitions(&self.client).wait_for_news(self.source.clone(), *position).await;
+        }
+        let _permit = budget.short_fetch().await;
+        self.fetch(position, Duration::ZERO).await
+    }
+
     /// Fetches at `position`. If it is out of range, resets it as configured.
-    async fn fetch(&mut self, position: &mut Offset) -> Result<FetchResponse, RequestError> {
+    async fn fetch(&mut self, position: &mut Offset, wait: Duration) -> Result<FetchResponse, RequestError> {
         let Source { topic, id } = &self.source;
         let mut request = FetchRequest {
             partition: id.partition,
             offset: *position,
-            max_bytes: self.fetch_bytes.load(Ordering::Relaxed),
-            wait: self.wait,
+            max_bytes: self.budget.fetch_bytes(),
+            wait,
             topic_id: Some(id.topic),
         };
         let mut result = self.client.raw().fetch(topic.as_str(), &request).await;

@@ -7,20 +7,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use carnax_core::id::TopicPartition;
-use carnax_core::limits;
 use carnax_core::offset::Offset;
 use futures::Stream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::budget::Budget;
 use super::chunk::{Chunk, Source};
 use super::decoder::ChunkDecoder;
 use super::error::ConsumeError;
 use super::fetcher::Fetcher;
 use super::record::ConsumedRecord;
-
-/// The size of a fetch if many partitions share the prefetch memory.
-const FETCH_BYTES_MIN: u64 = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Reader {
@@ -31,8 +28,7 @@ pub(crate) struct Reader {
     chunk_sender: mpsc::UnboundedSender<Chunk>,
     fetches: JoinSet<()>,
     current: Option<ChunkDecoder>,
-    prefetch_bytes: u64,
-    fetch_bytes: Arc<AtomicU64>,
+    budget: Arc<Budget>,
 }
 
 #[derive(Debug)]
@@ -64,8 +60,7 @@ impl Reader {
             chunk_sender,
             fetches: JoinSet::new(),
             current: None,
-            prefetch_bytes,
-            fetch_bytes: Arc::new(AtomicU64::new(FETCH_BYTES_MIN)),
+            budget: Arc::new(Budget::new(prefetch_bytes)),
         }
     }
 
@@ -82,7 +77,7 @@ impl Reader {
         };
         self.remove(id);
         self.partitions.insert(id, state);
-        self.update_fetch_bytes();
+        self.budget.set_partitions(self.partitions.len());
         self.restart(id, position);
     }
 
@@ -90,7 +85,7 @@ impl Reader {
     pub(crate) fn remove(&mut self, id: TopicPartition) {
         self.stop(id);
         self.partitions.remove(&id);
-        self.update_fetch_bytes();
+        self.budget.set_partitions(self.partitions.len());
     }
 
     pub(crate) fn clear(&mut self) {
@@ -129,9 +124,8 @@ impl Reader {
         self.partitions.get(&id).map(|state| &state.fetcher)
     }
 
-    /// The size of a fetch, which changes with the number of partitions.
-    pub(crate) fn fetch_bytes(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.fetch_bytes)
+    pub(crate) fn budget(&self) -> Arc<Budget> {
+        Arc::clone(&self.budget)
     }
 
     /// Resumes a failed partition at its position. Has no effect on other partitions.
@@ -192,11 +186,6 @@ impl Reader {
         if self.current.as_ref().is_some_and(|current| current.source().id == id) {
             self.current = None;
         }
-    }
-
-    fn update_fetch_bytes(&mut self) {
-        let share = self.prefetch_bytes / (2 * self.partitions.len().max(1) as u64);
-        self.fetch_bytes.store(share.clamp(FETCH_BYTES_MIN, limits::FETCH_BYTES_MAX), Ordering::Relaxed);
     }
 
     /// Adds the records that are available without waiting, up to a total of `max`.

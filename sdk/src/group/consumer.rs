@@ -325,7 +325,7 @@ impl GroupConsumer {
             earliest: None,
             client: self.member.client.clone(),
             source: Source { topic, id },
-            fetch_bytes: self.reader.fetch_bytes(),
+            budget: self.reader.budget(),
             wait: self.settings.wait,
             reset: self.settings.reset,
             stops_at_outage: false,

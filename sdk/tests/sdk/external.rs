@@ -1,20 +1,61 @@
-//! Declarations, lost leases, stored reasons and ACLs on a real server.
+//! Wide consumers, declarations, lost leases, stored reasons and ACLs on a real server.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use anyhow::anyhow;
+use bytes::Bytes;
 use carnax::admin::acl::{Acl, Operation, Principal, Resource};
 use carnax::admin::{AlterTopic, MessageState, PutQueue};
 use carnax::error::ErrorCode;
 use carnax::queue::{AlterQueue, QueueSettings, ReceivedMessage, Reject, WorkOptions};
 use carnax::topic::TopicSettings;
-use carnax::{Client, Record};
+use carnax::{Client, Offset, PartitionIndex, Record};
 use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::dev::{Dev, forward};
 use crate::server::{Received, Reply, Server, client, in_time};
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the program carnax"]
+async fn a_consumer_of_many_partitions_needs_few_connections_and_misses_nothing() {
+    const PARTITIONS: u32 = 1_500;
+    let dev = Dev::start();
+    in_time(dev.client().topic("wide").declare(PARTITIONS, &[])).await.unwrap();
+    let mut consumer = in_time(dev.client().consumer("wide").build()).await.unwrap();
+
+    let producer = dev.client().producer("wide").build().await.unwrap();
+    for (offset, step) in [(0, 1), (1, 499), (2, 499)] {
+        let mut expected = BTreeSet::new();
+        for partition in (0..PARTITIONS).step_by(step).map(PartitionIndex) {
+            drop(producer.send(Record::new("value").to_partition(partition)).await.unwrap());
+            expected.insert((partition, Offset(offset)));
+        }
+        while !expected.is_empty() {
+            let record = in_time(consumer.next()).await.unwrap().unwrap();
+            assert!(expected.remove(&(record.partition, record.offset)), "unexpected: {record:?}");
+        }
+        let connections = open_connections(&dev).await;
+        assert!(connections <= 700, "{connections} connections");
+    }
+
+    in_time(dev.client().admin().delete_topic("wide")).await.unwrap();
+    for _ in 0..PARTITIONS {
+        in_time(consumer.next()).await.unwrap().unwrap_err();
+    }
+}
+
+async fn open_connections(dev: &Dev) -> u32 {
+    let request = http::Request::get("/metrics").body(Bytes::new()).unwrap();
+    let response = dev.client().raw().send(request).await.unwrap();
+    let parts: Vec<Bytes> = response.into_body().try_collect().await.unwrap();
+
+    let text = String::from_utf8(parts.concat()).unwrap();
+    text.lines().find_map(|line| line.strip_prefix("carnax_frontend_connections ")).unwrap().parse().unwrap()
+}
 
 #[tokio::test]
 #[ignore = "needs the program carnax"]
