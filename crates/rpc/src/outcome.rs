@@ -14,6 +14,9 @@ pub const LATENCY_BOUNDS_MS: [u64; 14] =
     [1, 2, 5, 10, 20, 50, 100, 200, 300, 500, 1_000, 2_000, 5_000, 10_000];
 /// A longer error is cut.
 pub const ERROR_CHARS_MAX: usize = 500;
+/// A longer time without a failed, slow or stalled request ends a *spell* of them. It covers a client that tries again
+/// after each timeout of the object store.
+pub const SPELL_GAP_MAX: Duration = Duration::from_secs(15);
 
 /// A group of requests that fail together, in any protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,9 +81,17 @@ pub struct Outcomes {
     /// The last failure as `code: detail` or, without one, the last slow request. May contain the names of resources.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
+    /// How long the spell of these requests has lasted at their frontend, which a new leader cannot know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spell_seconds: Option<u64>,
 }
 
 impl Outcomes {
+    /// Whether a request has failed, was slow or is stalled.
+    pub fn is_bad(&self) -> bool {
+        self.failed > 0 || self.slow > 0 || self.stalled > 0
+    }
+
     /// Adds the requests of a later period, or of another frontend.
     pub fn add(&mut self, other: &Self) {
         if other.last_error.is_some() && (other.failed > 0 || self.failed == 0) {
@@ -90,6 +101,7 @@ impl Outcomes {
         self.failed = self.failed.saturating_add(other.failed);
         self.slow = self.slow.saturating_add(other.slow);
         self.stalled = self.stalled.saturating_add(other.stalled);
+        self.spell_seconds = self.spell_seconds.max(other.spell_seconds);
 
         for (bucket, count) in other.latency.iter().enumerate().take(LATENCY_BOUNDS_MS.len() + 1) {
             self.add_to_bucket(bucket, *count);

@@ -11,13 +11,14 @@
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::{Problem, Reason};
 use carnax_object_store::Verb;
-use carnax_rpc::outcome::{ERROR_CHARS_MAX, Feature, Outcomes, SLOW};
+use carnax_rpc::outcome::{ERROR_CHARS_MAX, Feature, Outcomes, SLOW, SPELL_GAP_MAX};
 use tokio::time::Instant;
 
 use super::fault::is_fault;
@@ -68,6 +69,8 @@ struct State {
     in_progress: BTreeMap<u64, Progress>,
     /// Since the last report.
     ended: BTreeMap<Feature, Outcomes>,
+    /// From the first to the last bad report of the latest spell.
+    spells: BTreeMap<Feature, Range<Instant>>,
     /// The wait of appends that the settings of this frontend ask for.
     append_delay: Duration,
     store_delay: Option<(Verb, Instant)>,
@@ -170,6 +173,10 @@ impl Requests {
                 outcomes.last_error.get_or_insert_with(|| state.describe_delay("no response after", waited));
             }
         }
+
+        for (feature, outcomes) in features.iter_mut().filter(|(_, outcomes)| outcomes.is_bad()) {
+            outcomes.spell_seconds = Some(state.extend_spell(*feature).as_secs());
+        }
         features.into_iter().map(|(feature, outcomes)| (feature.as_str().to_owned(), outcomes)).collect()
     }
 
@@ -250,6 +257,16 @@ impl State {
                 outcomes.last_error = delay;
             }
         }
+    }
+
+    /// Returns the length of the spell.
+    fn extend_spell(&mut self, feature: Feature) -> Duration {
+        let now = Instant::now();
+        let continued = self.spells.get(&feature).filter(|spell| now - spell.end <= SPELL_GAP_MAX);
+        let start = continued.map_or(now, |spell| spell.start);
+
+        self.spells.insert(feature, start..now);
+        now - start
     }
 
     fn expected_delay(&self, feature: Feature) -> Duration {

@@ -14,17 +14,17 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_rpc::concern::{Concern, Kind};
-use carnax_rpc::outcome::{ERROR_CHARS_MAX, Feature, FrontendOutcomes, Outcomes};
+use carnax_rpc::outcome::{ERROR_CHARS_MAX, Feature, FrontendOutcomes, Outcomes, SPELL_GAP_MAX};
 
 use super::frontends::shortened;
 use super::watch::LISTED_MAX;
 
 /// Older seconds are forgotten.
 const WINDOW_SECONDS: u64 = 45;
-/// A longer gap ends a spell. It covers a client that tries again after each timeout of the object store.
-const GAP_SECONDS_MAX: u64 = 15;
 /// A shorter spell is no concern, so that restarts and elections raise none.
 const SPELL_SECONDS_MIN: u64 = 20;
+/// A leader must have seen this much of a spell that began before its election. Requests that an election fails end sooner.
+const SEEN_SECONDS_MIN: u64 = 5;
 const BAD_SECONDS_MIN: usize = 3;
 /// A busy cluster has a slow request now and then. Without failures, one in this many seconds with requests must be bad.
 const BAD_SHARE_DIVISOR: usize = 3;
@@ -84,7 +84,7 @@ impl Recent {
             sum.add(outcomes);
         }
 
-        if is_bad(outcomes) && self.frontends.len() < limits::FRONTENDS_MAX {
+        if outcomes.is_bad() && self.frontends.len() < limits::FRONTENDS_MAX {
             self.frontends.insert(frontend.to_owned(), now);
         }
     }
@@ -95,7 +95,8 @@ impl Recent {
         let mut last = None;
         let mut bad = 0;
         let mut failed = 0;
-        for (second, outcomes) in self.seconds.iter().rev().filter(|(_, outcomes)| is_bad(outcomes)) {
+        let mut reported_seconds = 0;
+        for (second, outcomes) in self.seconds.iter().rev().filter(|(_, outcomes)| outcomes.is_bad()) {
             if !is_recent(*second, first) {
                 break;
             }
@@ -103,12 +104,17 @@ impl Recent {
             last.get_or_insert(*second);
             bad += 1;
             failed += usize::from(outcomes.failed > 0);
+            reported_seconds = reported_seconds.max(outcomes.spell_seconds.unwrap_or(0));
         }
 
         let last = last?;
+        let seen_seconds = last - first;
+        let is_long =
+            seen_seconds >= SEEN_SECONDS_MIN && seen_seconds.max(reported_seconds) >= SPELL_SECONDS_MIN;
+
         let with_requests = self.seconds.iter().filter(|(second, _)| (first..=last).contains(second)).count();
         let is_frequent = bad >= BAD_SECONDS_MIN && bad * BAD_SHARE_DIVISOR >= with_requests;
-        (last - first >= SPELL_SECONDS_MIN && (failed >= BAD_SECONDS_MIN || is_frequent)).then_some(first)
+        (is_long && (failed >= BAD_SECONDS_MIN || is_frequent)).then_some(first)
     }
 
     fn concern(&self, feature: Feature, now: u64) -> Option<Concern> {
@@ -146,12 +152,8 @@ impl Recent {
     }
 }
 
-fn is_bad(outcomes: &Outcomes) -> bool {
-    outcomes.failed > 0 || outcomes.slow > 0 || outcomes.stalled > 0
-}
-
 fn is_recent(second: u64, now: u64) -> bool {
-    now.saturating_sub(second) <= GAP_SECONDS_MAX
+    now.saturating_sub(second) <= SPELL_GAP_MAX.as_secs()
 }
 
 fn noun(feature: Feature) -> &'static str {

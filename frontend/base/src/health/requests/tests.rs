@@ -43,6 +43,19 @@ async fn a_request_fails_once_with_its_first_fault_and_a_mistake_is_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_report_has_the_length_of_its_spell() {
+    let requests = Requests::default();
+    for (pause, expected) in [(0, 0), (1, 1), (15, 16), (16, 0), (2, 2)] {
+        sleep(pause * SECOND).await;
+        answer(&requests, Timing::Timed, async { note_problem(&Problem::of(ErrorCode::Internal)) }).await;
+        assert_eq!(appends(&requests).spell_seconds, Some(expected));
+
+        answer(&requests, Timing::Timed, async {}).await;
+        assert_eq!(appends(&requests).spell_seconds, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn intended_waits_are_neither_slow_nor_latency() {
     let requests = Requests::default();
     requests.expect_append_delay(SECOND);

@@ -3,8 +3,15 @@
 
 use super::*;
 
-const HEALTHY: Outcomes =
-    Outcomes { total: 100, failed: 0, slow: 0, stalled: 0, latency: Vec::new(), last_error: None };
+const HEALTHY: Outcomes = Outcomes {
+    total: 100,
+    failed: 0,
+    slow: 0,
+    stalled: 0,
+    latency: Vec::new(),
+    last_error: None,
+    spell_seconds: None,
+};
 
 fn failure(error: &str) -> Outcomes {
     Outcomes { total: 1, failed: 1, last_error: Some(error.to_owned()), ..HEALTHY }
@@ -62,6 +69,22 @@ fn short_outages_raise_nothing() {
             Duration::from_secs(second)
         ));
     }
+}
+
+#[test]
+fn each_new_leader_soon_raises_a_spell_that_lasts_but_none_that_its_election_has_ended() {
+    let raised_at = |end: u64| {
+        let mut requests = RecentRequests::default();
+        let mut is_named = |second: &u64| {
+            let failing = Outcomes { spell_seconds: Some(*second), ..failure("denied") };
+            let outcomes = if *second < end { failing } else { HEALTHY };
+            requests.note(1 + second / 8, &report("a:1", Some(outcomes)), Duration::from_secs(*second))
+        };
+        (0..40).filter(&mut is_named).collect::<Vec<_>>()
+    };
+
+    assert_eq!(raised_at(40), [21, 22, 23, 29, 30, 31, 37, 38, 39]);
+    assert_eq!(raised_at(28), [21, 22, 23]);
 }
 
 #[test]
