@@ -31,7 +31,7 @@ type Wal = ChunkedWal<RaftWalTypes<WalTypes>>;
 const FILE_RECORDS_MAX: usize = 65_536;
 const READ_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 /// The cache of recent entries.
-const CACHE_BYTES_MAX: usize = 128 * 1024 * 1024;
+const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CACHE_ENTRIES_MAX: usize = 100_000;
 
 /// The reason why a log cannot be opened, with instructions for the operator.
