@@ -72,7 +72,7 @@ use memory::{FetchMemory, MemoryPermit};
 use pages::PageCache;
 use read::{SliceRead, needed_slices};
 use read_ahead::ReadAhead;
-use shares::{Allocation, Planned, allocate, enforce_limits};
+use shares::{Allocation, Planned, allocate, enforce_limits, limit_records};
 use target::Target;
 
 /// Partitions that are looked up or read at the same time.
@@ -145,6 +145,15 @@ pub struct ResponseSize {
     /// Kafka's rules: the partitions get their whole limits in the order of the request, and only the first batch of the
     /// response can exceed this or the limit of its partition.
     pub strict_max_bytes: Option<u64>,
+    /// The most records of all partitions together. The last batch can exceed it.
+    pub max_records: Option<u32>,
+}
+
+impl ResponseSize {
+    /// About this many bytes, as soon as there is a record.
+    pub fn about(max_bytes: u64) -> Self {
+        Self { min_bytes: 1, max_bytes, strict_max_bytes: None, max_records: None }
+    }
 }
 
 /// The result of a fetch.
@@ -200,7 +209,7 @@ impl Fetch {
 
     /// As [`fetch`](Self::fetch), but counts nothing for quotas and usage.
     async fn fetch_uncounted(&self, request: FetchRequest) -> Result<(Fetched, Arc<Topic>), Problem> {
-        let size = ResponseSize { min_bytes: 1, max_bytes: request.max_bytes, strict_max_bytes: None };
+        let size = ResponseSize::about(request.max_bytes);
         let wait = request.wait;
         let (mut results, memory) = self
             .fetch_all(vec![request], size, wait, self.feed.mark(), Box::pin(std::future::pending()))
@@ -282,6 +291,9 @@ impl Fetch {
             let partitions =
                 partitions.filter_map(|(read, planned)| Some((read.as_mut().ok()?, planned.limit)));
             enforce_limits(partitions, max_bytes);
+        }
+        if let Some(max_records) = size.max_records {
+            limit_records(read.iter_mut().flatten(), max_records);
         }
         self.metrics.fetch_seconds.observe(started.elapsed().as_secs_f64());
 

@@ -102,7 +102,7 @@ pub(crate) async fn fetch(
         }
     }
     services.fetch.quotas.charge_fetch_request(caller.account(), topics.iter().map(|topic| &**topic))?;
-    let size = ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: None };
+    let size = ResponseSize { max_records: Some(max_records), ..ResponseSize::about(max_bytes) };
     let fetched = services
         .fetch
         .fetch_partitions(requests, size, wait, services.fetch.feed.mark(), Box::pin(std::future::pending()))

@@ -66,7 +66,7 @@ impl Fetch {
 
             let max_bytes = ROUND_BYTES_MAX.min(bytes_max - bytes);
             let requests = open.iter().map(|index| request(topic, &scans[*index], key, max_bytes)).collect();
-            let size = ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: None };
+            let size = ResponseSize::about(max_bytes);
             let (results, _memory) =
                 self.fetch_without_quotas(topic, requests, size).await.map_err(retry_if_trimmed)?;
 

@@ -25,7 +25,6 @@ impl Fetch {
             }));
         }
         self.plan_all(targets.iter_mut().filter(|target| target.answer.is_none()).collect()).await?;
-        self.read_targets(targets, found, ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: None })
-            .await
+        self.read_targets(targets, found, ResponseSize::about(max_bytes)).await
     }
 }

@@ -2,7 +2,7 @@
 
 use carnax_core::limits;
 
-use super::{Fetched, ResponseSize};
+use super::{Fetched, FetchedBatch, ResponseSize};
 
 /// What can be read from a partition.
 #[derive(Debug, Clone, Copy)]
@@ -42,36 +42,54 @@ pub(super) struct Allocation {
 }
 
 /// Divides a response among the partitions. Those that need at most an even share get it, so that they never wait for
-/// the backlogs of others. The others get the rest in their order: evenly, or by Kafka's rules. Partitions with large
-/// batches can use up the memory of the request before all had their turn.
+/// the backlogs of others. The others get the rest in their order: evenly, or by Kafka's rules. Each needs the memory for
+/// its largest batch, so the first ones may divide the rest before all had their turn.
 ///
 /// `room` is the size of a response that the free memory allows.
 pub(super) fn allocate(planned: &[Planned], size: ResponseSize, room: u64) -> Allocation {
     let max_bytes = size.max_bytes.min(room).max(1);
     let reserved_max = (max_bytes * 2).max(limits::BATCH_BYTES_MAX as u64).min(room.saturating_mul(2));
+
     let even = max_bytes / planned.iter().filter(|planned| planned.bytes > 0).count().max(1) as u64;
     let is_small = |planned: &&Planned| planned.bytes <= even.min(planned.limit);
     let mut reserved: u64 = planned.iter().filter(is_small).map(|planned| planned.bytes).sum();
     let mut left = max_bytes - reserved;
-    let large = planned.iter().filter(|planned| !is_small(planned)).count() as u64;
-    let mut waiting = large;
+
+    let large = planned.iter().filter(|planned| !is_small(planned));
+    let fitting = count_fitting(large, reserved_max.saturating_sub(reserved));
+    let mut served = 0;
     let share = |planned: &Planned| {
         let Planned { bytes, limit, .. } = *planned;
         if is_small(&planned) {
             return Some(bytes.max(1));
         }
-        let offered = if size.strict_max_bytes.is_some() { left } else { left / waiting };
-        let share = bytes.min(limit).min(offered).max(1);
+
+        let sharing = if size.strict_max_bytes.is_some() { 1 } else { fitting.saturating_sub(served).max(1) };
+        let share = bytes.min(limit).min(left / sharing).max(1);
         let needed = planned.needed(share);
-        if left == 0 || (waiting < large && reserved + needed > reserved_max) {
+        if left == 0 || (served > 0 && reserved + needed > reserved_max) {
             left = 0;
             return None;
         }
-        (reserved, left, waiting) = (reserved + needed, left - share, waiting - 1);
+
+        reserved += needed;
+        left -= share;
+        served += 1;
         Some(share)
     };
+
     let shares = planned.iter().map(share).collect();
     Allocation { shares, reserved }
+}
+
+/// How many of the first partitions can each read a batch with this memory.
+fn count_fitting<'a>(planned: impl Iterator<Item = &'a Planned>, memory: u64) -> u64 {
+    let mut needed = 0;
+    let fitting = planned.take_while(|planned| {
+        needed += planned.needed(1);
+        needed <= memory
+    });
+    fitting.count() as u64
 }
 
 /// Passes the shares of the backlogs to those that have waited longest, unless that needs more memory. Then sorts the
@@ -104,17 +122,35 @@ pub(super) fn enforce_limits<'a>(partitions: impl Iterator<Item = (&'a mut Fetch
     let mut total = 0;
     for (fetched, partition_bytes_max) in partitions {
         let total_max = max_bytes.min(total + partition_bytes_max);
-        let mut kept = 0;
-        for batch in &fetched.batches {
+        fetched.keep_while(|batch| {
             let length = batch.batch.bytes().len() as u64;
-            if total > 0 && total + length > total_max {
-                fetched.next_offset = batch.base_offset.max(fetched.start);
-                break;
-            }
-            total += length;
-            kept += 1;
+            let fits = total == 0 || total + length <= total_max;
+            total += if fits { length } else { 0 };
+            fits
+        });
+    }
+}
+
+/// Removes the batches after that with the last of `max_records`. They would count for quotas without being sent.
+pub(super) fn limit_records<'a>(partitions: impl Iterator<Item = &'a mut Fetched>, max_records: u32) {
+    let mut records = 0;
+    for fetched in partitions {
+        let start = fetched.start;
+        fetched.keep_while(|batch| {
+            let is_needed = records < u64::from(max_records);
+            records += batch.records_from(start);
+            is_needed
+        });
+    }
+}
+
+impl Fetched {
+    /// Ends the result before the first batch that is not kept.
+    fn keep_while(&mut self, mut is_kept: impl FnMut(&FetchedBatch) -> bool) {
+        if let Some(first) = self.batches.iter().position(|batch| !is_kept(batch)) {
+            self.next_offset = self.batches[first].base_offset.max(self.start);
+            self.batches.truncate(first);
         }
-        fetched.batches.truncate(kept);
     }
 }
 
@@ -128,27 +164,40 @@ mod tests {
         Planned { bytes, limit: MIB, batch_bytes_max: MIB }
     }
 
-    fn about(max_bytes: u64) -> ResponseSize {
-        ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: None }
-    }
-
     #[test]
     fn partitions_with_records_share_the_bytes() {
         let reserved_max = limits::BATCH_BYTES_MAX as u64;
-        let allocated = allocate(&[0, 100, 0, 10 * MIB, 300].map(planned), about(MIB), u64::MAX);
+        let allocated =
+            allocate(&[0, 100, 0, 10 * MIB, 300].map(planned), ResponseSize::about(MIB), u64::MAX);
         assert_eq!(allocated.shares, [Some(1), Some(100), Some(1), Some(MIB - 400), Some(300)]);
         assert!(allocated.reserved >= MIB && allocated.reserved <= reserved_max);
 
-        let Allocation { shares, reserved } = allocate(&[planned(100 * MIB); 20], about(MIB), u64::MAX);
+        let Allocation { shares, reserved } =
+            allocate(&[planned(100 * MIB); 20], ResponseSize::about(MIB), u64::MAX);
         assert!(shares[0].is_some(), "the first partition is always read: {shares:?}");
         assert!(shares.contains(&None), "large batches use up the memory: {shares:?}");
         assert!(reserved <= reserved_max);
-        assert_eq!(allocate(&[], about(MIB), u64::MAX), Allocation { shares: Vec::new(), reserved: 0 });
+        assert_eq!(
+            allocate(&[], ResponseSize::about(MIB), u64::MAX),
+            Allocation { shares: Vec::new(), reserved: 0 }
+        );
+    }
+
+    #[test]
+    fn any_number_of_backlogs_fills_a_response() {
+        for count in [1, 7, 8, 9, 100, 1_000] {
+            for max_bytes in [64 * 1024, MIB, 16 * MIB] {
+                let backlogs = vec![Planned { limit: max_bytes, ..planned(100 * MIB) }; count];
+                let allocated = allocate(&backlogs, ResponseSize::about(max_bytes), u64::MAX);
+                assert_eq!(allocated.shares.iter().flatten().sum::<u64>(), max_bytes, "{count} backlogs");
+                assert!(allocated.reserved <= (2 * max_bytes).max(limits::BATCH_BYTES_MAX as u64));
+            }
+        }
     }
 
     #[test]
     fn by_kafkas_rules_backlogs_get_their_whole_limits_in_order_and_delay_no_small_partition() {
-        let size = ResponseSize { strict_max_bytes: Some(2 * MIB), ..about(2 * MIB) };
+        let size = ResponseSize { strict_max_bytes: Some(2 * MIB), ..ResponseSize::about(2 * MIB) };
         let allocated = allocate(&[5 * MIB, 0, 5 * MIB, 5 * MIB, 100].map(planned), size, u64::MAX);
         assert_eq!(allocated.shares, [Some(MIB), Some(1), Some(MIB - 100), None, Some(100)]);
     }
@@ -174,6 +223,6 @@ mod tests {
     #[test]
     fn with_little_memory_one_batch_is_read() {
         let expected = Allocation { shares: vec![Some(1), None, None], reserved: MIB };
-        assert_eq!(allocate(&[planned(100 * MIB); 3], about(16 * MIB), 1), expected);
+        assert_eq!(allocate(&[planned(100 * MIB); 3], ResponseSize::about(16 * MIB), 1), expected);
     }
 }

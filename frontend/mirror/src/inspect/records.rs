@@ -215,7 +215,7 @@ impl Page {
             wait: Duration::ZERO,
             token: None,
         };
-        let size = ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: Some(max_bytes) };
+        let size = ResponseSize { strict_max_bytes: Some(max_bytes), ..ResponseSize::about(max_bytes) };
         let (mut fetched, _memory) = match fetch.fetch_without_quotas(topic, vec![request], size).await {
             Err(problem) if problem.code == ErrorCode::OffsetBelowLogStart => {
                 self.start = problem.facts.log_start_offset.ok_or(problem)?;

@@ -200,7 +200,7 @@ impl<'a> LogReader<'a> {
         let requests: Vec<_> =
             chosen.iter().map(|index| self.cursors[*index].request(&self.topic, max_bytes)).collect();
         let size =
-            ResponseSize { min_bytes: 1, max_bytes: RESPONSE_BYTES, strict_max_bytes: Some(RESPONSE_BYTES) };
+            ResponseSize { strict_max_bytes: Some(RESPONSE_BYTES), ..ResponseSize::about(RESPONSE_BYTES) };
 
         let fetch = Arc::clone(self.fetch);
         let topic = Arc::clone(&self.topic);

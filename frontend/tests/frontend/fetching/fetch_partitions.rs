@@ -126,5 +126,6 @@ async fn partitions_take_turns_if_their_records_do_not_fit_into_one_response() {
         }
     }
     assert_eq!(was_read, [true; 4]);
+    assert_eq!(frontend.metric("fetched_bytes_total").await / 1_000, 4, "only the returned records count");
     frontend.stop().await;
 }

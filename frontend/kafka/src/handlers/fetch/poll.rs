@@ -228,6 +228,7 @@ impl<'a> Poll<'a> {
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
             max_bytes: bytes_max(request.max_bytes),
             strict_max_bytes: Some(u64::try_from(request.max_bytes).unwrap_or(0)),
+            max_records: None,
         };
 
         // The engine polls its interrupt only while it waits, so the restart abandons no read.
