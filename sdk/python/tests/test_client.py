@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import logging
+import math
 import os
 import pathlib
 import select
@@ -64,6 +65,21 @@ class ClientTest(unittest.TestCase):
         self.assertEqual([*self.topic.read("latest"), *self.topic.read(time, partition=0)], [])
         self.assertRaisesRegex(CarnaxError, "partition_not_found", list, self.topic.read(partition=2))
         self.assertRaisesRegex(CarnaxError, "^offset_", list, self.topic.read({0: 6_001}))
+
+    def test_a_backlog_of_large_records_is_read_in_growing_responses(self) -> None:
+        async def note_size(transport: Transport, request: Request) -> Any:
+            if isinstance(request.body, dict):
+                sizes.append(request.body["max_bytes"] >> 20)
+            return await send(transport, request)
+
+        for _ in range(30):
+            self.topic.append(Record(b"x" * 300_000, partition=partition) for partition in range(2))
+        send, sizes = Transport.send, list[int]()
+        for quick_seconds, expected in [(math.inf, [1, 2, 4, 8, 8]), (0, [1, 1, 1, 1, 1])]:
+            sizes.clear()
+            with unittest.mock.patch.object(Transport, "send", note_size), unittest.mock.patch("carnax._reader.QUICK_SECONDS", quick_seconds):
+                self.assertEqual(sum(1 for _ in self.topic.read()), 60)
+            self.assertEqual(sizes[:5], expected)
 
     def test_followers_and_receivers_leave_connections_for_writers(self) -> None:
         """Together, they are as many as the connections for other requests."""

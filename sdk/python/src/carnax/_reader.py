@@ -14,6 +14,10 @@ from carnax._transport import Request, Transport, quoted
 
 FETCH_PARTITIONS_MAX = 1_000
 FETCH_RECORDS_MAX = 10_000
+FETCH_BYTES_MIN = 1 << 20
+FETCH_BYTES_MAX = 8 << 20
+# A response that takes longer makes the next one smaller, so that a slow connection does not reach the timeout.
+QUICK_SECONDS = 1.0
 # Some proxies end a request after 10 s.
 POLL_SECONDS = 8.0
 # With several requests for one round, none may hold up the others.
@@ -31,6 +35,7 @@ class Reader:
         self._next: dict[int, int] = {}
         # The partitions that start at their earliest record, until their first response.
         self._unread: set[int] = set()
+        self._max_bytes = FETCH_BYTES_MIN
 
     async def read(self, start: Start, follow: bool) -> AsyncIterator[StoredRecord]:
         async def offsets(at: str) -> dict[int, int]:
@@ -84,8 +89,11 @@ class Reader:
 
     async def _fetch(self, partitions: list[int], wait: float) -> list[StoredRecord]:
         positions = [{"topic": self._topic, "topic_id": self._topic_id, "partition": index, "offset": self._next[index]} for index in partitions]
-        body = {"partitions": positions, "wait_ms": round(wait * 1_000), "max_records": FETCH_RECORDS_MAX}
+        body = {"partitions": positions, "wait_ms": round(wait * 1_000), "max_records": FETCH_RECORDS_MAX, "max_bytes": self._max_bytes}
+        started = time.monotonic()
         response = await self._transport.send(fetch_request(body, wait))
+        seconds = time.monotonic() - started
+
         records = []
         for partition, result in zip(partitions, response["partitions"], strict=True):
             if "error" in result:
@@ -96,7 +104,16 @@ class Reader:
             if result["records"]:
                 del self._next[partition]
             self._next[partition] = result["next_offset"]
+
+        self._adapt_size(len(records), seconds)
         return records
+
+    def _adapt_size(self, records: int, seconds: float) -> None:
+        """The server plans all partitions for each request, so a backlog is cheaper in large responses."""
+        if seconds < QUICK_SECONDS and 2 * records <= FETCH_RECORDS_MAX:
+            self._max_bytes = min(2 * self._max_bytes, FETCH_BYTES_MAX)
+        else:
+            self._max_bytes = max(self._max_bytes // 2, FETCH_BYTES_MIN)
 
 
 def fetch_request(body: object, wait: float = 0) -> Request:
