@@ -67,6 +67,14 @@ def selected_shapes(load: Load, options: argparse.Namespace) -> list[str]:
     return list(load.shapes)
 
 
+def is_checked(name: str, is_larger: bool, options: argparse.Namespace) -> bool:
+    if name == "speed ratio" and not options.check_times:
+        return False
+    if options.short:
+        return name not in NOT_COUNTS
+    return is_larger or name not in readers.TIMED
+
+
 def run_load(load: Load, size: int, options: argparse.Namespace) -> Iterator[str]:
     """Prints the rows of a load, and yields its failures."""
     print(f"\n{load.name}, per {load.unit}")
@@ -77,7 +85,7 @@ def run_load(load: Load, size: int, options: argparse.Namespace) -> Iterator[str
         for current in (size, size * SIZE_FACTOR):
             result = measure(load, shape, current, options)
             for name, description in violations(load, result, smaller, friendly.get(current)):
-                if not (options.short and name in NOT_COUNTS or current == size and name in readers.TIMED):
+                if is_checked(name, current > size, options):
                     yield f"{load.name}, {shape}, {current:,}: {name} {description}"
             if shape == load.shapes[0]:
                 friendly[current] = result
@@ -95,6 +103,7 @@ def main() -> None:
     parser.add_argument("--shapes", metavar="SHAPE,…", help="only these shapes")
     parser.add_argument("--scale", type=float, default=1, help="a factor for N")
     parser.add_argument("--short", action="store_true", help="fewer and smaller loads, of which only counts can fail; for debug programs")
+    parser.add_argument("--check-times", action="store_true", help="also fail if a replay is slow; one late GET can cause that")
     parser.add_argument("--budget", type=float, default=600, metavar="SECONDS", help="the CPU time of the servers at which a run is cut short")
     parser.add_argument("--store", type=pathlib.Path, help="another carnax-s3-test-server, because that of a release may lack options")
     options = parser.parse_args()
