@@ -242,13 +242,15 @@ IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 3.5, "log per reader": 700}
 RENEWALS = dict.fromkeys(["entries", "log"], "each group renews its offsets once in 10 minutes")
 WIDE_COMMITS = {"log": "Java commits all its partitions together"}
 EACH_PARTITION = {"CPU µs": "without a fetch session, each request names all partitions"}
+LOOKUPS = {"plans": "the reader looks for new partitions once a minute, which plans each existing one"}
 SENT_ONCE = FEW_PLANS | {"sent per inline byte": 2.0}
 BACKUP = {"written": "the backup writes at its own times"}
 LOADS = [
     Load("readers-idle", idle, "reader and second", WITHOUT_SESSIONS, size=50, short_size=2, at_most=IDLE, reasons=RENEWALS, nodes=3),
     Load("readers-idle-java", idle, "reader and second", ("java",), size=50, at_most=IDLE_JAVA, reasons=RENEWALS, nodes=3),
     Load("readers-wide-session", wide, "record", ("java",), size=1_000, at_most=FEW_PLANS | {"CPU ratio": 3}, reasons=WIDE_COMMITS),
-    Load("readers-wide-plain", wide, "record", WITHOUT_SESSIONS, size=1_000, at_most=FEW_PLANS, reasons=EACH_PARTITION),
+    Load("readers-wide-plain", wide, "record", ("rust", "librdkafka"), size=1_000, at_most=FEW_PLANS, reasons=EACH_PARTITION),
+    Load("readers-wide-python", wide, "record", ("python",), size=1_000, at_most={"plans": 100}, reasons=EACH_PARTITION | LOOKUPS),
     Load("readers-topics", topics, "topic", ("java", "librdkafka"), size=200, at_most={"longest/median fetch": 3}, nodes=3),
     Load("readers-groups", groups, "record and group", LIBRARIES, size=2, short_size=1, at_most=SENT_ONCE, reasons=BACKUP, nodes=3),
     Load("readers-members", members, "record", WITH_GROUPS, size=20, at_most=FEW_PLANS),

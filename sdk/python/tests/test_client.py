@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from typing import Any, assert_type
 
 from carnax import AppendResult, AsyncCarnax, Carnax, CarnaxError, Condition, Message, Record, Reject, StoredRecord
+from carnax._reader import next_max_bytes, requests_of_round
 from carnax._transport import Request, Transport
 
 from harness.network import Loopback
@@ -80,6 +81,13 @@ class ClientTest(unittest.TestCase):
             with unittest.mock.patch.object(Transport, "send", note_size), unittest.mock.patch("carnax._reader.QUICK_SECONDS", quick_seconds):
                 self.assertEqual(sum(1 for _ in self.topic.read()), 60)
             self.assertEqual(sizes[:5], expected)
+        self.assertEqual(next_max_bytes(4 << 20, [], 0), 2 << 20, "a small response says nothing about the connection")
+
+    def test_a_round_has_each_partition_once_and_waits_only_for_the_last_ones(self) -> None:
+        for count, sizes, waits in [(1, [1], [8]), (1_000, [1_000], [8]), (3_001, [1, 1_000, 1_000, 1_000], [0, 0, 0, 0.4])]:
+            requests = requests_of_round(list(range(count)))
+            self.assertEqual([partition for some, _ in requests for partition in some], list(range(count)))
+            self.assertEqual([(len(some), wait) for some, wait in requests], list(zip(sizes, waits, strict=True)))
 
     def test_followers_and_receivers_leave_connections_for_writers(self) -> None:
         """Together, they are as many as the connections for other requests."""

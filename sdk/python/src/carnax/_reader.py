@@ -20,7 +20,7 @@ FETCH_BYTES_MAX = 8 << 20
 QUICK_SECONDS = 1.0
 # Some proxies end a request after 10 s.
 POLL_SECONDS = 8.0
-# With several requests for one round, none may hold up the others.
+# If a round needs several requests, it waits this long for each.
 SHORT_POLL_SECONDS = 0.1
 NEW_PARTITIONS_SECONDS = 60.0
 
@@ -53,9 +53,8 @@ class Reader:
         # The first round has all partitions, so that the server checks their offsets.
         partitions = list(self._next)
         while partitions:
-            poll = POLL_SECONDS if len(partitions) <= FETCH_PARTITIONS_MAX else SHORT_POLL_SECONDS
-            for first in range(0, len(partitions), FETCH_PARTITIONS_MAX):
-                fetch = functools.partial(self._fetch_from_log_start, partitions[first : first + FETCH_PARTITIONS_MAX], poll if follow else 0)
+            for some, wait in requests_of_round(partitions):
+                fetch = functools.partial(self._fetch_from_log_start, some, wait if follow else 0)
                 for record in await persist(self._transport, fetch, follow):
                     if record.offset < ends.get(record.partition, math.inf):
                         yield record
@@ -90,6 +89,8 @@ class Reader:
     async def _fetch(self, partitions: list[int], wait: float) -> list[StoredRecord]:
         positions = [{"topic": self._topic, "topic_id": self._topic_id, "partition": index, "offset": self._next[index]} for index in partitions]
         body = {"partitions": positions, "wait_ms": round(wait * 1_000), "max_records": FETCH_RECORDS_MAX, "max_bytes": self._max_bytes}
+        # After a failure, the next attempt is small.
+        requested, self._max_bytes = self._max_bytes, FETCH_BYTES_MIN
         started = time.monotonic()
         response = await self._transport.send(fetch_request(body, wait))
         seconds = time.monotonic() - started
@@ -105,15 +106,24 @@ class Reader:
                 del self._next[partition]
             self._next[partition] = result["next_offset"]
 
-        self._adapt_size(len(records), seconds)
+        self._max_bytes = next_max_bytes(requested, records, seconds)
         return records
 
-    def _adapt_size(self, records: int, seconds: float) -> None:
-        """The server plans all partitions for each request, so a backlog is cheaper in large responses."""
-        if seconds < QUICK_SECONDS and 2 * records <= FETCH_RECORDS_MAX:
-            self._max_bytes = min(2 * self._max_bytes, FETCH_BYTES_MAX)
-        else:
-            self._max_bytes = max(self._max_bytes // 2, FETCH_BYTES_MIN)
+
+def next_max_bytes(requested: int, records: list[StoredRecord], seconds: float) -> int:
+    """The server plans all partitions for each request, so a backlog is cheaper in large responses."""
+    is_large = 2 * sum(len(record.data or b"") for record in records) >= requested
+    if is_large and seconds < QUICK_SECONDS and 2 * len(records) <= FETCH_RECORDS_MAX:
+        return min(2 * requested, FETCH_BYTES_MAX)
+    return max(requested // 2, FETCH_BYTES_MIN)
+
+
+def requests_of_round(partitions: list[int]) -> list[tuple[list[int], float]]:
+    """The partitions and the wait of each request. Only the last one waits, because it has the partitions with the latest records."""
+    ends = range(len(partitions), 0, -FETCH_PARTITIONS_MAX)
+    *others, last = (partitions[max(0, end - FETCH_PARTITIONS_MAX) : end] for end in reversed(ends))
+    wait = SHORT_POLL_SECONDS * len(ends) if others else POLL_SECONDS
+    return [*((some, 0.0) for some in others), (last, wait)]
 
 
 def fetch_request(body: object, wait: float = 0) -> Request:
