@@ -153,15 +153,17 @@ def files(deployment: Deployment) -> str:
             writer.append()
             deployment.load("files", number)
         assert deployment.describe("files")["version"] >= exports
+        # An idle worker asks for jobs every 10 s, in which two frontends can export 50 times.
         count = len(list(deployment.pyiceberg.table("files").scan().plan_files()))
-        assert count < 40, f"{count} data files"
+        assert count < 40 + 50, f"{count} data files"
         wait_for("idle store", lambda: store_requests(deployment, IDLE_SECONDS) == 0, seconds=900)
         assert store_requests(deployment, IDLE_SECONDS) == 0, "requests to an idle store"
     table = deployment.describe("files")
+    assert table["files"] < 40, f"{table['files']} data files after the merges"
     stored = deployment.files(f"{table['location']}/data")
     assert len(stored) == table["files"], f"{len(stored)} data files are stored, {table['files']} used"
     deployment.expect("files", writer.rows())
-    return f"{count} data files after {exports} exports, and then no request for {2 * IDLE_SECONDS} s"
+    return f"{count} data files after {exports} exports, then {table['files']}, and no request for {2 * IDLE_SECONDS} s"
 
 
 def store_requests(deployment: Deployment, seconds: float) -> int:
