@@ -293,7 +293,7 @@ impl Fetch {
             enforce_limits(partitions, max_bytes);
         }
         if let Some(max_records) = size.max_records {
-            limit_records(read.iter_mut().flatten(), max_records);
+            limit_records(read.iter_mut().flatten().collect(), max_records);
         }
         self.metrics.fetch_seconds.observe(started.elapsed().as_secs_f64());
 

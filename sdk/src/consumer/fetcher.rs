@@ -43,13 +43,15 @@ impl Fetcher {
         chunks: mpsc::UnboundedSender<Chunk>,
     ) {
         let slots = Arc::new(Semaphore::new(1));
+        let mut is_at_end = true;
         let mut is_idle = false;
         loop {
             let started = Instant::now();
             let source = self.source.clone();
             let requested = position;
-            let is_at_end = position.0 >= high_watermark.load(Ordering::Relaxed);
-            let mut chunk = match Box::pin(self.fetch_in_turn(&mut position, is_at_end, is_idle)).await {
+            let result = Box::pin(self.fetch_in_turn(&mut position, is_at_end, is_idle)).await;
+            is_at_end = result.as_ref().is_ok_and(|response| response.next_offset >= response.high_watermark);
+            let mut chunk = match result {
                 Ok(response) => {
                     high_watermark.store(response.high_watermark.0, Ordering::Relaxed);
                     Chunk::parse(source, generation, position, &response)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{FetchPartition, FetchPartitionsRequest};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
@@ -90,7 +91,12 @@ async fn watch(client: Client, mut waiters: mpsc::UnboundedReceiver<Waiter>) {
 /// Polls once, and returns the waiters whose partitions are still idle. A failure wakes all of them, because the fetchers
 /// handle errors.
 async fn wake_changed(client: &Client, waiters: Vec<Waiter>) -> Vec<Waiter> {
-    let Ok(polled) = poll(client, &waiters).await else { return Vec::new() };
+    let polled = match poll(client, &waiters, 0).await {
+        // Frontends before version 0.7 always send a record, which then counts twice for quotas.
+        Err(error) if error.is(ErrorCode::InvalidValue) => poll(client, &waiters, 1).await,
+        polled => polled,
+    };
+    let Ok(polled) = polled else { return Vec::new() };
 
     let results = waiters.into_iter().zip(polled.partitions);
     results
@@ -99,7 +105,7 @@ async fn wake_changed(client: &Client, waiters: Vec<Waiter>) -> Vec<Waiter> {
         .collect()
 }
 
-async fn poll(client: &Client, waiters: &[Waiter]) -> Result<Polled, RequestError> {
+async fn poll(client: &Client, waiters: &[Waiter], max_records: u32) -> Result<Polled, RequestError> {
     let partition = |waiter: &Waiter| FetchPartition {
         topic: waiter.source.topic.clone(),
         topic_id: Some(waiter.source.id.topic),
@@ -108,11 +114,10 @@ async fn poll(client: &Client, waiters: &[Waiter]) -> Result<Polled, RequestErro
         at: None,
         last: None,
     };
-    // The response has the end of each partition. Its records are not used, so it asks for the fewest possible.
     let fetch = FetchPartitionsRequest {
         partitions: waiters.iter().map(partition).collect(),
         max_bytes: Some(1),
-        max_records: Some(1),
+        max_records: Some(max_records),
         wait_ms: Some(POLL_TIME.as_secs() * 1_000),
     };
     let mut request = ApiRequest::new(Method::POST, "/v1/fetch?encoding=base64".to_owned()).json(&fetch)?;

@@ -11,6 +11,7 @@ use carnax::error::ErrorCode;
 use carnax::queue::{AlterQueue, QueueSettings, ReceivedMessage, Reject, WorkOptions};
 use carnax::topic::TopicSettings;
 use carnax::{Client, Offset, PartitionIndex, Record};
+use carnax_core::record::Compression;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
@@ -27,7 +28,7 @@ async fn a_consumer_of_many_partitions_needs_few_connections_and_misses_nothing(
     in_time(dev.client().topic("wide").declare(PARTITIONS, &[])).await.unwrap();
     let mut consumer = in_time(dev.client().consumer("wide").build()).await.unwrap();
 
-    let producer = dev.client().producer("wide").build().await.unwrap();
+    let producer = dev.client().producer("wide").compression(Compression::None).build().await.unwrap();
     for (offset, step) in [(0, 1), (1, 499), (2, 499)] {
         let mut expected = BTreeSet::new();
         for partition in (0..PARTITIONS).step_by(step).map(PartitionIndex) {
@@ -38,9 +39,16 @@ async fn a_consumer_of_many_partitions_needs_few_connections_and_misses_nothing(
             let record = in_time(consumer.next()).await.unwrap().unwrap();
             assert!(expected.remove(&(record.partition, record.offset)), "unexpected: {record:?}");
         }
-        let connections = open_connections(&dev).await;
+        let connections = metric(&dev, "carnax_frontend_connections ").await;
         assert!(connections <= 700, "{connections} connections");
     }
+
+    let large = Record::new(vec![0; 500_000]).to_partition(PartitionIndex(PARTITIONS - 1));
+    let before = metric(&dev, "carnax_frontend_fetched_bytes_total ").await;
+    drop(producer.send(large).await.unwrap());
+    in_time(consumer.next()).await.unwrap().unwrap();
+    let counted = metric(&dev, "carnax_frontend_fetched_bytes_total ").await - before;
+    assert_eq!(counted / 500_000, 1, "the record counts once");
 
     in_time(dev.client().admin().delete_topic("wide")).await.unwrap();
     for _ in 0..PARTITIONS {
@@ -48,13 +56,13 @@ async fn a_consumer_of_many_partitions_needs_few_connections_and_misses_nothing(
     }
 }
 
-async fn open_connections(dev: &Dev) -> u32 {
+async fn metric(dev: &Dev, prefix: &str) -> u32 {
     let request = http::Request::get("/metrics").body(Bytes::new()).unwrap();
     let response = dev.client().raw().send(request).await.unwrap();
     let parts: Vec<Bytes> = response.into_body().try_collect().await.unwrap();
 
     let text = String::from_utf8(parts.concat()).unwrap();
-    text.lines().find_map(|line| line.strip_prefix("carnax_frontend_connections ")).unwrap().parse().unwrap()
+    text.lines().find_map(|line| line.strip_prefix(prefix)).unwrap().parse().unwrap()
 }
 
 #[tokio::test]

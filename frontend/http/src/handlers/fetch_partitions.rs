@@ -40,7 +40,7 @@ struct EncodingQuery {
 /// Fetches records from several partitions.
 ///
 /// The request waits until one of the partitions has a record. If there are more records than fit into a response, the
-/// partitions take turns.
+/// partitions take turns. With `max_records` 0, the response has only the offsets of the partitions.
 #[utoipa::path(
     post, path = "/v1/fetch", operation_id = "fetch_partitions", tag = "records",
     params(("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
@@ -63,7 +63,10 @@ pub(crate) async fn fetch(
         read_document_with_memory::<FetchPartitionsRequest>(&services, body, &headers).await?;
     let started = Instant::now();
     let max_bytes = fetch::max_bytes(request.max_bytes, limit)?;
-    let max_records = fetch::max_records(request.max_records)?;
+    let max_records = match request.max_records {
+        Some(0) => 0,
+        other => fetch::max_records(other)?,
+    };
     let wait = fetch::wait(request.wait_ms, deadline.map(|Extension(deadline)| deadline))?;
     check_partitions(&request.partitions)?;
     check_access(&caller, &request.partitions)?;

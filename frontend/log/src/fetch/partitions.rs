@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use super::memory::MemoryPermit;
 use super::record_writer::RecordWriter;
 use super::respond::JsonSpace;
+use super::shares::share_records;
 use super::{Fetch, FetchRequest, Fetched, ResponseSize};
 
 /// Partitions with less text share a buffer of the response.
@@ -163,14 +164,14 @@ impl FetchedPartitions {
 
     /// The maximum number of records for each partition.
     fn records_max(&self, max_records: u32) -> Vec<u32> {
-        let mut left = u64::from(max_records);
+        let order = || turns(self.partitions.len(), self.first);
+        let records: Vec<u64> = order()
+            .map(|index| self.partitions[index].result.as_ref().map_or(0, Fetched::records_max))
+            .collect();
+
         let mut limits = vec![0; self.partitions.len()];
-        for index in turns(self.partitions.len(), self.first) {
-            let Ok(fetched) = &self.partitions[index].result else { continue };
-            let records: u64 = fetched.batches.iter().map(|batch| batch.records_from(fetched.start)).sum();
-            let limit = records.min(left);
-            left -= limit;
-            limits[index] = u32::try_from(limit).unwrap_or(u32::MAX);
+        for (index, share) in order().zip(share_records(&records, max_records)) {
+            limits[index] = u32::try_from(share).unwrap_or(u32::MAX);
         }
         limits
     }

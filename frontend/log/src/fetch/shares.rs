@@ -131,20 +131,51 @@ pub(super) fn enforce_limits<'a>(partitions: impl Iterator<Item = (&'a mut Fetch
     }
 }
 
-/// Removes the batches after that with the last of `max_records`. They would count for quotas without being sent.
-pub(super) fn limit_records<'a>(partitions: impl Iterator<Item = &'a mut Fetched>, max_records: u32) {
-    let mut records = 0;
-    for fetched in partitions {
+/// Divides `max_records` among partitions with these numbers of records. As with bytes, those that need at most an even
+/// share get it, and the others get the rest in their order.
+pub(super) fn share_records(records: &[u64], max_records: u32) -> Vec<u64> {
+    let max_records = u64::from(max_records);
+    let even = max_records / records.iter().filter(|count| **count > 0).count().max(1) as u64;
+    let mut left = max_records - records.iter().filter(|count| **count <= even).sum::<u64>();
+
+    let share = |&count: &u64| {
+        if count <= even {
+            return count;
+        }
+        let share = count.min(left);
+        left -= share;
+        share
+    };
+    records.iter().map(share).collect()
+}
+
+/// Removes the batches that have none of the `max_records` records. They would count for quotas without being sent.
+pub(super) fn limit_records(partitions: Vec<&mut Fetched>, max_records: u32) {
+    let records: Vec<u64> = partitions.iter().map(|fetched| fetched.records_max()).collect();
+    let shares = share_records(&records, max_records);
+
+    for (fetched, share) in partitions.into_iter().zip(shares) {
+        // Batches without records then stay, so that the reader passes them.
+        if share == fetched.records_max() {
+            continue;
+        }
+
         let start = fetched.start;
+        let mut kept = 0;
         fetched.keep_while(|batch| {
-            let is_needed = records < u64::from(max_records);
-            records += batch.records_from(start);
+            let is_needed = kept < share;
+            kept += batch.records_from(start);
             is_needed
         });
     }
 }
 
 impl Fetched {
+    /// Upper bound of the number of its records; exact if there are no holes.
+    pub(super) fn records_max(&self) -> u64 {
+        self.batches.iter().map(|batch| batch.records_from(self.start)).sum()
+    }
+
     /// Ends the result before the first batch that is not kept.
     fn keep_while(&mut self, mut is_kept: impl FnMut(&FetchedBatch) -> bool) {
         if let Some(first) = self.batches.iter().position(|batch| !is_kept(batch)) {
@@ -218,6 +249,14 @@ mod tests {
         };
         assert_eq!(turns(MIB), ([None, Some(100), Some(MIB - 100), Some(MIB), None], [3, 2, 4, 0]));
         assert_eq!(turns(16 * MIB), ([Some(MIB), Some(100), Some(MIB - 100), None, None], [2, 0, 3, 4]));
+    }
+
+    #[test]
+    fn partitions_with_few_records_do_not_wait_for_backlogs() {
+        assert_eq!(share_records(&[900, 0, 900, 1, 20, 21], 100), [79, 0, 0, 1, 20, 0]);
+        assert_eq!(share_records(&[1, 1, 1], 2), [1, 1, 0]);
+        assert_eq!(share_records(&[5, 50], 100), [5, 50]);
+        assert_eq!(share_records(&[5, 0], 0), [0, 0]);
     }
 
     #[test]

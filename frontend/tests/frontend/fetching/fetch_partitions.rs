@@ -126,6 +126,12 @@ async fn partitions_take_turns_if_their_records_do_not_fit_into_one_response() {
         }
     }
     assert_eq!(was_read, [true; 4]);
+
+    let ends = frontend.post("/v1/fetch", json!({ "partitions": partitions, "max_records": 0 })).await.ok();
+    assert_eq!(values(&ends), vec![Some(vec![]); 4]);
+    for partition in ends["partitions"].as_array().unwrap() {
+        assert_eq!((&partition["next_offset"], &partition["high_watermark"]), (&json!(0), &json!(1)));
+    }
     assert_eq!(frontend.metric("fetched_bytes_total").await / 1_000, 4, "only the returned records count");
     frontend.stop().await;
 }
