@@ -176,4 +176,6 @@ impl FeatureLevel {
     pub(crate) const LAST_ORPHAN_SEARCH: Self = Self::V0_7;
     /// A sweep that has found its table damaged is repeated, and erasures wait for that.
     pub(crate) const DAMAGED_SWEEPS: Self = Self::V0_7;
+    /// A reset also forgets the deaths in a removed topic that it adds again.
+    pub(crate) const RESET_FORGETS_RESUMED_DEATHS: Self = Self::V0_7;
 }

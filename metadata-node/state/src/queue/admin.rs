@@ -122,6 +122,9 @@ impl Queues {
                 }
             }
         }
+        if edit.at.level >= FeatureLevel::RESET_FORGETS_RESUMED_DEATHS {
+            queue.deaths = Arc::default();
+        }
         self.redefine(edit, &request.queue, queue)
     }
 

@@ -1,15 +1,18 @@
 //! Goal: a rolling deployment repeats and loses no job, whether it replaces or declares its queue.
 
+use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, FeatureLevel, due};
 use carnax_rpc::MessageChange::{Cancel, Discard};
 use carnax_rpc::MessageStatus::{
     Cancelled, Dead, Discarded, Done, Finished, Interrupted, Leased, Scheduled, Waiting,
 };
-use carnax_rpc::{DeclareQueue, PutQueue, QueueReset, QueueStart, REMOVED_TOPIC_PERIOD, SettleAction};
+use carnax_rpc::{
+    DeclareQueue, PutQueue, QueueReset, QueueStart, REMOVED_TOPIC_PERIOD, SettleAction, UnsettledReason,
+};
 
 use super::administration::reset;
 use super::single::reschedule;
-use super::{Workers, put};
+use super::{Workers, on, put};
 use crate::support::{START, delete, topic_id, trim, undelete};
 
 fn replace(workers: &mut Workers, topics: &[&str], start: QueueStart) {
@@ -123,6 +126,25 @@ fn the_progress_ends_after_its_period_and_is_not_kept_at_level_13() {
     for mut workers in [expired, released] {
         replace(&mut workers, &["t"], QueueStart::Earliest);
         assert_eq!(workers.receive(2, 10), [(0, 0..6, 1)]);
+    }
+}
+
+/// Each entry checks the invariants, without which a restore is refused.
+#[test]
+fn a_reset_into_a_removed_topic_forgets_its_deaths_and_is_sound_at_each_level() {
+    let cases =
+        [(FeatureLevel::V0_6, UnsettledReason::LeaseLost), (FeatureLevel::V0_7, UnsettledReason::Finished)];
+    for (level, repeated) in cases {
+        let mut workers = Workers::of_level(level, 1, &[]);
+        workers.append(0, 1);
+        workers.receive(1, 1);
+        workers.settle(1, 0..1, SettleAction::Reject);
+        replace(&mut workers, &["dead"], QueueStart::Earliest);
+
+        workers.apply(reset(QueueReset::Offsets(vec![(on(0), Offset::ZERO)]))).unwrap();
+        assert_eq!(workers.receive(2, 1), [(0, 0..1, 1)]);
+        assert_eq!(workers.settle(2, 0..1, SettleAction::Acknowledge), []);
+        assert_eq!(workers.settle(2, 0..1, SettleAction::Acknowledge), [(0..1, repeated)]);
     }
 }
 
