@@ -39,7 +39,7 @@ pub(super) fn check(state: &State) -> Vec<String> {
             runs_are_delivered_and_disjoint,
             dead_runs_have_a_topic,
             the_floor_is_in_the_dead_letter_topic,
-            deaths_are_in_the_queue,
+            deaths_were_delivered,
             scheduled_messages_were_passed_and_have_no_run,
             kept_runs_are_dead_and_in_the_log,
             errors_have_messages,
@@ -194,9 +194,14 @@ fn one_lease_has_an_ordered_partition((_, queue): (&State, &Queue)) -> bool {
         || leases.windows(2).all(|pair| pair[0].0 != pair[1].0 || pair[0].1 == pair[1].1)
 }
 
-/// The removal of a topic forgets its deaths. They can lie beyond `next`, because a reset below level 16 could keep some.
-fn deaths_are_in_the_queue((_, queue): (&State, &Queue)) -> bool {
-    queue.deaths.len() <= DEATHS_MAX && queue.deaths.iter().all(|dead| queue.positions.contains_key(&dead.on))
+/// Dead messages were delivered: only a reset and the removal of a topic move `next` back, and both forget the deaths. At
+/// levels 14 and 15, a reset keeps those of a removed topic that it adds again, and an upgrade does not remove them.
+fn deaths_were_delivered((state, queue): (&State, &Queue)) -> bool {
+    let may_be_stale = state.feature_level().is_some_and(|level| level >= FeatureLevel::QUEUES_KEEP_PROGRESS);
+    let is_valid = |dead: &MessageRange| {
+        queue.positions.get(&dead.on).is_some_and(|position| may_be_stale || dead.to <= position.next)
+    };
+    queue.deaths.len() <= DEATHS_MAX && queue.deaths.iter().all(is_valid)
 }
 
 /// An offset becomes a hole once, and the holes of a topic are deleted with it.
