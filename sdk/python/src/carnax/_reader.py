@@ -22,6 +22,8 @@ QUICK_SECONDS = 1.0
 POLL_SECONDS = 8.0
 # If a round needs several requests, it waits this long for each.
 SHORT_POLL_SECONDS = 0.1
+# A request without any wait makes the server look up each partition, instead of following its commits.
+WAIT_SECONDS_MIN = 0.001
 NEW_PARTITIONS_SECONDS = 60.0
 
 Start = Literal["earliest", "latest"] | datetime | Mapping[int, int]
@@ -119,11 +121,11 @@ def next_max_bytes(requested: int, records: list[StoredRecord], seconds: float) 
 
 
 def requests_of_round(partitions: list[int]) -> list[tuple[list[int], float]]:
-    """The partitions and the wait of each request. Only the last one waits, because it has the partitions with the latest records."""
+    """The partitions and the wait of each request. Only the last one waits long, because it has the partitions with the latest records."""
     ends = range(len(partitions), 0, -FETCH_PARTITIONS_MAX)
     *others, last = (partitions[max(0, end - FETCH_PARTITIONS_MAX) : end] for end in reversed(ends))
     wait = SHORT_POLL_SECONDS * len(ends) if others else POLL_SECONDS
-    return [*((some, 0.0) for some in others), (last, wait)]
+    return [*((some, WAIT_SECONDS_MIN) for some in others), (last, wait)]
 
 
 def fetch_request(body: object, wait: float = 0) -> Request:
