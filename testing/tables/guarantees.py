@@ -156,8 +156,8 @@ def files(deployment: Deployment) -> str:
         # An idle worker asks for jobs every 10 s, in which two frontends can export 50 times.
         count = len(list(deployment.pyiceberg.table("files").scan().plan_files()))
         assert count < 40 + 50, f"{count} data files"
-        wait_for("idle store", lambda: store_requests(deployment, IDLE_SECONDS) == 0, seconds=900)
-        assert store_requests(deployment, IDLE_SECONDS) == 0, "requests to an idle store"
+        # Replaced objects are deleted after their grace period, so a quiet minute can be followed by further requests.
+        wait_for("idle store", lambda: all(store_requests(deployment, IDLE_SECONDS) == 0 for _ in range(2)), seconds=1_200)
     table = deployment.describe("files")
     assert table["files"] < 40, f"{table['files']} data files after the merges"
     stored = deployment.files(f"{table['location']}/data")
