@@ -84,7 +84,7 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(next_max_bytes(4 << 20, [], 0), 2 << 20, "a small response says nothing about the connection")
 
     def test_a_round_has_each_partition_once_and_waits_only_for_the_last_ones(self) -> None:
-        for count, sizes, waits in [(1, [1], [8]), (1_000, [1_000], [8]), (3_001, [1, 1_000, 1_000, 1_000], [0.001, 0.001, 0.001, 0.4])]:
+        for count, sizes, waits in [(1, [1], [8.0]), (1_000, [1_000], [8.0]), (3_001, [1, 1_000, 1_000, 1_000], [0.001, 0.001, 0.001, 0.4])]:
             requests = requests_of_round(list(range(count)))
             self.assertEqual([partition for some, _ in requests for partition in some], list(range(count)))
             self.assertEqual([(len(some), wait) for some, wait in requests], list(zip(sizes, waits, strict=True)))
