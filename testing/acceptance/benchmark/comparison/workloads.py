@@ -227,8 +227,8 @@ def mirror_maker(system: System, options: Options) -> Result:
     alias, file = f"b-{source}", system.folder / f"{source}.properties"
     settings = {"clusters": f"a,{alias}", f"a->{alias}.enabled": "true", "topics": source}
     settings |= {f"{name}.bootstrap.servers": system.bootstrap_servers for name in ["a", alias]}
-    # These only shorten the start.
-    settings |= {f"{alias}->a.emit.heartbeats.enabled": "false", "plugin.discovery": "service_load"}
+    # This only shortens the start.
+    settings[f"{alias}->a.emit.heartbeats.enabled"] = "false"
     file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
 
     with contextlib.ExitStack() as stack:
