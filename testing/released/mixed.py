@@ -81,6 +81,18 @@ def check(cluster: Cluster, versions: list[pathlib.Path], phase: str) -> None:
         print(f"The frontend in {programs} works with {phase}.")
 
 
+def cause_relayed_calls(cluster: Cluster, leader: Server) -> None:
+    """For some seconds after a node has not answered, frontends from version 0.6 on reach it through another one."""
+    make_leader(cluster, leader)
+    leader.kill()
+    cluster.carnax("topic", "create", "while-the-leader-is-down")
+
+    leader.start()
+    leader.wait_until_ready()
+    make_leader(cluster, leader)
+    cluster.carnax("topic", "create", "after-its-return")
+
+
 def check_upgrade_is_refused(frontend: Server, reason: str) -> None:
     wait_for("refusal of the upgrade", lambda: reason in str(frontend.call("POST", "/v1/cluster/upgrade", {"dry_run": True})["lacking"]))
 
@@ -143,6 +155,7 @@ def main() -> None:
         for node in others:
             replace(node, new, cluster)
         replace(frontend, old, cluster)
+        cause_relayed_calls(cluster, first)
         for reason in ["would be refused", *([] if knows_acls else ["ignore ACLs"])]:
             check_upgrade_is_refused(frontend, reason)
         replace(frontend, new, cluster)

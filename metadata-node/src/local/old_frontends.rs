@@ -29,18 +29,22 @@ struct Connection {
 impl OldFrontends {
     /// The highest level that the caller may support; none if it may be a metadata node.
     pub(crate) fn level_of(&mut self, call: Incoming<'_>, cluster: FeatureLevel) -> Option<FeatureLevel> {
-        let known = self.0.get(&**call.address).filter(|known| known.open.strong_count() > 0);
+        // The connection of a node that relays a call stays open when the frontend has gone.
+        let Some(address) = call.address else { return call.level.map(FeatureLevel) };
+
+        let known = self.0.get(&**address).filter(|known| known.open.strong_count() > 0);
         let known = known.map(|known| known.level);
         if call.callers != Callers::Frontends {
             // A frontend that is refused shows this answer as the reason why it is not ready.
             return known.filter(|_| call.name == DescribeCluster::NAME);
         }
+
         let level = call.level.map(FeatureLevel).or_else(|| revealed_by(call.name, cluster));
         let level = level.or(known).unwrap_or(FeatureLevel::V0_4);
         if known.is_none() {
             self.0.retain(|_, other| other.open.strong_count() > 0);
         }
-        self.0.insert(**call.address, Connection { open: Arc::downgrade(call.address), level });
+        self.0.insert(**address, Connection { open: Arc::downgrade(address), level });
         Some(level)
     }
 
@@ -68,7 +72,7 @@ mod tests {
 
     fn call<'a>(name: &'a str, level: Option<u32>, address: &'a Arc<SocketAddr>) -> Incoming<'a> {
         let callers = if name == "DescribeCluster" { Callers::All } else { Callers::Frontends };
-        Incoming { name, callers, level, address }
+        Incoming { name, callers, level, address: Some(address) }
     }
 
     #[test]
@@ -94,5 +98,15 @@ mod tests {
         drop(address);
         assert!(frontends.below(FeatureLevel(15)).is_empty());
         assert_eq!(frontends.level_of(call("DescribeCluster", None, &reused), FeatureLevel(15)), None);
+    }
+
+    #[test]
+    fn a_relayed_call_has_its_own_level_and_prevents_no_upgrade() {
+        let mut frontends = OldFrontends::default();
+        let relayed =
+            Incoming { name: "CommitSegments", callers: Callers::Frontends, level: Some(15), address: None };
+
+        assert_eq!(frontends.level_of(relayed, FeatureLevel(15)), Some(FeatureLevel(15)));
+        assert!(frontends.below(FeatureLevel(16)).is_empty());
     }
 }

@@ -55,8 +55,8 @@ pub struct Incoming<'a> {
     pub callers: Callers,
     /// The [`LEVEL`](super::LEVEL) of the caller; `None` up to version 0.4.
     pub level: Option<u32>,
-    /// The caller's end of the connection. A weak reference to it ends with the connection.
-    pub address: &'a Arc<SocketAddr>,
+    /// The caller's end of the connection; `None` if a node has relayed the call. A weak reference to it ends with the connection.
+    pub address: Option<&'a Arc<SocketAddr>>,
 }
 
 /// Maps calls to handlers and allowed callers.
@@ -174,16 +174,18 @@ impl Router {
 
     /// Checks that the caller has an allowed role, and passes the gate. Requests without a known origin are rejected.
     fn admit(&self, callers: Callers, request: &http::Request<Body>) -> Result<(), Problem> {
+        let is_relayed = request.headers().contains_key(RELAYED_HEADER);
         let origin = request.extensions().get::<Origin>().filter(|origin| match origin.peer {
             Peer::Anyone => true,
             // The node has checked the role of its own caller.
-            Peer::Member(Roles { node: true, .. }) if request.headers().contains_key(RELAYED_HEADER) => true,
+            Peer::Member(Roles { node: true, .. }) if is_relayed => true,
             Peer::Member(Roles { node, frontend }) => callers.include(node, frontend),
         });
         let Origin { address, .. } = origin.ok_or_else(|| forbidden(callers, request))?;
+
         let Some(gate) = &self.gate else { return Ok(()) };
         let level = request.headers().get(LEVEL_HEADER).and_then(|level| level.to_str().ok()?.parse().ok());
-        gate(Incoming { name: call_name(request), callers, level, address })
+        gate(Incoming { name: call_name(request), callers, level, address: (!is_relayed).then_some(address) })
     }
 
     fn relay_for(&self, request: &http::Request<Body>) -> Option<Channel> {
