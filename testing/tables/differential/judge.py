@@ -150,7 +150,9 @@ class Judge:
                 self.tally.values += 1
                 for excuse in equality.destroyed(value):
                     self.excuse(seed, "destroyed by Debezium", excuse)
-                has_failed = name in failing and name.replace("\t", "_") in (row["_error"] or "")
+                # An error has the name that the column had when the row was written.
+                names = [name, *seed.former_names.get(name, [])]
+                has_failed = name in failing and any(each.replace("\t", "_") in (row["_error"] or "") for each in names)
                 if not equality.is_equal(value, row.get(name), name in seed.retyped) and not (has_failed and is_emptied(row.get(name))):
                     text = f"`{name}` of row {wanted[NUMBER]} (offset {row['_offset']}): expected {value!r:.300}, actual {row.get(name)!r:.300}"
                     found.append(Difference(name, f"{text}; _error: {row['_error']!r:.200}" if row["_error"] else text))

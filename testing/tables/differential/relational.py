@@ -240,6 +240,7 @@ class Table(Seed):
         if self.alter(f"RENAME COLUMN {self.quoted(column.name)} TO {self.quoted(name)}"):
             self.put(column, replace(column, name=name))
             self.retyped.add(name)
+            self.former_names[name] = [*self.former_names.pop(column.name, []), column.name]
 
     def exchange_names(self) -> None:
         first, second = self.rng.sample(self.others(), 2)
