@@ -13,7 +13,6 @@ from cluster import ZONES, Cluster, Plan
 from harness.servers import Server
 from run import Run
 from traffic import WARM_UP_SECONDS, Traffic
-from workloads import QUORUM_FLAGS
 
 ROUNDS = 3
 # Longer than the target, so that a client which waits for the restart is noticed.
@@ -35,7 +34,7 @@ def kill_and_restart(cluster: Cluster, server: Server) -> None:
 
 def leader_killed(run: Run) -> None:
     """One HTTP writer without retries, which waits for each record."""
-    with run.cluster(Plan(frontends=1, flags=QUORUM_FLAGS)) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+    with run.cluster(Plan(frontends=1)) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
         cluster.create_topic(run.name, 1, "quorum")
         offsets, ended = itertools.count(), threading.Event()
 

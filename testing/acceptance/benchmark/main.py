@@ -22,7 +22,7 @@ from jobs.tenants import tenants
 from run import Run
 from throughput import kafka_throughput, throughput
 from transactions import commit_time, transactional_producer
-from workloads import QUORUM_FLAGS, Pipeline, idle_partitions, merge_rate, quorum_producers, restarts, waiting_loop, wide_producer
+from workloads import Pipeline, idle_partitions, merge_rate, quorum_producers, restarts, waiting_loop, wide_producer
 
 
 def jobs(run: Run) -> None:
@@ -46,7 +46,7 @@ ROWS: dict[str, Callable[[Run], None]] = {
     "pipeline-9-frontends": Pipeline(Plan(frontends=9)),
     "pipeline-tls": dataclasses.replace(VARIANT, plan=Plan(tls=True)),
     "pipeline-balancer": dataclasses.replace(VARIANT, plan=Plan(balancer=True), puts_max=None),
-    "pipeline-quorum": dataclasses.replace(VARIANT, plan=Plan(flags=QUORUM_FLAGS), durability="quorum", p50_ms_max=30, p99_ms_max=None, puts_max=2),
+    "pipeline-quorum": dataclasses.replace(VARIANT, durability="quorum", p50_ms_max=30, p99_ms_max=None, puts_max=2),
     "producers-quorum": quorum_producers,
     "idle-partitions": idle_partitions,
     "first-trial": first_trial,

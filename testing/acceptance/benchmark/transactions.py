@@ -7,9 +7,8 @@ from clients import COMMITS, JAVA, Client, Load
 from cluster import Plan
 from run import Run
 from traffic import Traffic
-from workloads import QUORUM_FLAGS
 
-PLAN = Plan(frontends=1, flags=QUORUM_FLAGS)
+PLAN = Plan(frontends=1)
 COMMIT_MS = 100
 ROUNDS = 3
 # What the program `commits` writes into the field `producer` of its log.

@@ -10,7 +10,6 @@ from harness.waiting import wait_for
 from run import Run
 from traffic import Traffic
 
-QUORUM_FLAGS = ("--inline-bytes-per-second", "32MiB")
 # A byte on the Raft path crosses zones this often: to the leader, to two followers, and to two of three readers.
 ZONE_CROSSINGS = 4.67
 INLINE_BYTES = "carnax_frontend_inline_bytes_total"
@@ -103,7 +102,7 @@ def restarts(run: Run) -> None:
 
 def waiting_loop(run: Run) -> None:
     """A producer that waits for each record."""
-    with run.cluster(Plan(frontends=1, flags=QUORUM_FLAGS)) as cluster:
+    with run.cluster(Plan(frontends=1)) as cluster:
         for durability, target in [("quorum", 10), ("bucket", 60)]:
             traffic = Traffic(cluster, LIBRDKAFKA, Load(durability, 1, window=1, durability=durability))
             window = traffic.measure(run.seconds / 12)
@@ -116,7 +115,7 @@ def waiting_loop(run: Run) -> None:
 def quorum_producers(run: Run) -> None:
     """Producers that send as fast as they can, and whose libraries keep little in flight."""
     cases = [("Java", JAVA, 1, 4), ("kafka-python", KAFKA_PYTHON, 1, 2), ("kafka-python", KAFKA_PYTHON, 12, 3)]
-    with run.cluster(Plan(frontends=1, flags=QUORUM_FLAGS)) as cluster:
+    with run.cluster(Plan(frontends=1)) as cluster:
         for name, library, partitions, target in cases:
             load = Load(f"{name}-{partitions}", partitions, window=2_000, durability="quorum")
             traffic = Traffic(cluster, library, load)
@@ -131,6 +130,7 @@ def quorum_producers(run: Run) -> None:
 
 def wide_producer(run: Run) -> None:
     """A Java producer of 10,000 keyed records of 220 bytes per second to 1,500 partitions: nearly every record is a batch."""
+    run.end_cluster()
     with run.cluster(Plan(frontends=1)) as cluster:
         traffic = Traffic(cluster, JAVA, Load("wide", 1_500, rate=10_000, bytes=220))
         cluster.spend_put_budget()
@@ -143,7 +143,7 @@ def wide_producer(run: Run) -> None:
 
 def idle_partitions(run: Run) -> None:
     """A consumer of 2,001 partitions, one of which gets ten records per second."""
-    with run.cluster(Plan(frontends=1, flags=QUORUM_FLAGS)) as cluster:
+    with run.cluster(Plan(frontends=1)) as cluster:
         traffic = Traffic(cluster, LIBRDKAFKA, Load("idle", 2_001, rate=10, partition=0, durability="quorum"), with_consumers=True)
         window = traffic.measure(run.seconds / 6, [PLANNED_PARTITIONS])
         details = f"end to end p50 {window.percentiles(traffic.received)[0]:.1f} ms; {report.cores(window)}"

@@ -12,10 +12,9 @@ from collections.abc import Awaitable, Callable
 import report
 from cluster import Plan, running
 from jobs import of_nats, of_rabbitmq
-from jobs.of_carnax import Carnax
+from jobs.of_carnax import OLD_PLAN, Carnax
 from jobs.system import CLIENTS, System
 from run import Run
-from workloads import QUORUM_FLAGS
 
 ROUNDS = 3
 BATCH, BATCH_WORKERS = 100, 8
@@ -75,13 +74,12 @@ async def one_round(system: System, name: str, messages: int) -> dict[str, float
 async def compare(run: Run, peers: pathlib.Path) -> None:
     messages = 1_600 * max(1, round(run.seconds * 8 / 60))
     rounds: dict[str, dict[str, list[float]]] = collections.defaultdict(lambda: collections.defaultdict(list))
-    plan = Plan(frontends=1, flags=QUORUM_FLAGS)
-    with run.cluster(plan) as cluster, tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
+    with run.cluster(Plan(frontends=1)) as cluster, tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
         folder = pathlib.Path(name)
         async with of_nats.running(peers / "bin/nats-server", folder) as nats, of_rabbitmq.running(peers / "rabbitmq/bin", folder) as rabbitmq:
             systems: dict[str, System] = {"Carnax": Carnax(cluster), "NATS": nats, "RabbitMQ": rabbitmq}
             if run.old_programs:
-                systems["other build"] = Carnax(stack.enter_context(running(run.old_programs, run.programs / "carnax-s3-test-server", plan)))
+                systems["other build"] = Carnax(stack.enter_context(running(run.old_programs, run.programs / "carnax-s3-test-server", OLD_PLAN)))
             for number in range(ROUNDS):
                 for system in systems:
                     for workload, figure in (await one_round(systems[system], str(number), messages)).items():

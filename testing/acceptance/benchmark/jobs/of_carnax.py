@@ -7,12 +7,14 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from cluster import Cluster
+from cluster import Cluster, Plan
 from harness.process import Process
 from harness.servers import HTTP_PORT
 from jobs.system import CLIENTS, MESSAGE
 
 RECORDS_PER_APPEND = 100
+# For the other build: by default, version 0.6 and older upload most of these appends.
+OLD_PLAN = Plan(frontends=1, flags=("--inline-bytes-per-second", "32MiB"))
 
 
 class Connection:

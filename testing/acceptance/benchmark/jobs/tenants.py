@@ -9,10 +9,9 @@ from typing import Any
 
 import report
 from cluster import Plan, running
-from jobs.of_carnax import Carnax, Connection
+from jobs.of_carnax import OLD_PLAN, Carnax, Connection
 from jobs.system import CLIENTS
 from run import Run
-from workloads import QUORUM_FLAGS
 
 PARTITIONS = 256
 FLOOD_JOBS = 1_000_000
@@ -156,11 +155,10 @@ async def measure_costs(run: Run, systems: dict[str, Carnax]) -> None:
 
 
 async def measure(run: Run) -> None:
-    plan = Plan(frontends=1, flags=QUORUM_FLAGS)
-    with run.cluster(plan) as cluster, contextlib.ExitStack() as stack:
+    with run.cluster(Plan(frontends=1)) as cluster, contextlib.ExitStack() as stack:
         systems = {"this build": Carnax(cluster)}
         if run.old_programs:
-            systems["other build"] = Carnax(stack.enter_context(running(run.old_programs, run.programs / "carnax-s3-test-server", plan)))
+            systems["other build"] = Carnax(stack.enter_context(running(run.old_programs, run.programs / "carnax-s3-test-server", OLD_PLAN)))
         await measure_limits(run, systems["this build"])
         await measure_costs(run, systems)
         for name, system in systems.items():
