@@ -176,6 +176,12 @@ def kafka_variables(folder: pathlib.Path) -> dict[str, str]:
     return {"LOG_DIR": str(folder), "KAFKA_JMX_OPTS": " "}
 
 
+def known_brokers(address: str) -> int:
+    """The number of brokers that the one at this address lists."""
+    admin = AdminClient({"bootstrap.servers": address, "log_level": 0, "reconnect.backoff.max.ms": 500})
+    return len(admin.list_topics(timeout=DEADLINE_SECONDS).brokers)
+
+
 @contextlib.contextmanager
 def kafka(distribution: pathlib.Path) -> Iterator[Kafka]:
     """Three brokers that are also the controllers, started by the scripts of the distribution."""
@@ -208,10 +214,12 @@ def kafka(distribution: pathlib.Path) -> Iterator[Kafka]:
         for broker in brokers:
             broker.start()
             cleanup.callback(broker.kill)
-        system = Kafka(",".join(f"{host}:{BROKER_PORT}" for host in hosts), brokers, folder)
-        wait_for(f"start of Kafka in {folder}", lambda: len(system.admin.list_topics(timeout=DEADLINE_SECONDS).brokers) == len(brokers))
+
+        # librdkafka fails its requests to a broker that another one does not list yet.
+        addresses = [f"{host}:{BROKER_PORT}" for host in hosts]
+        wait_for(f"start of Kafka in {folder}", lambda: all(known_brokers(address) == len(brokers) for address in addresses))
         try:
-            yield system
+            yield Kafka(",".join(addresses), brokers, folder)
         except BaseException:
             print(f"The logs are in {folder}.", file=sys.stderr)
             raise
