@@ -86,6 +86,12 @@ class Cluster(servers.Cluster):
     def create_topic(self, name: str, partitions: int, durability: str = "bucket") -> None:
         self.frontends[0].call("PUT", f"/v1/topics/{name}", {"partitions": partitions, "config": {"append.durability": durability}})
 
+    def remove_topic(self, name: str) -> None:
+        """Also purges the topic, whose merges would otherwise run during the next measurement."""
+        self.frontends[0].call("DELETE", f"/v1/topics/{name}")
+        for deleted in self.get("/v1/deleted-topics")["topics"]:
+            self.frontends[0].call("DELETE", f"/v1/deleted-topics/{deleted['name']}/{deleted['topic_id']}")
+
     def stored_records(self, topic: str) -> int:
         return sum(int(partition["high_watermark"]) for partition in self.get(f"/v1/topics/{topic}")["partition_offsets"])
 
@@ -121,7 +127,7 @@ class Cluster(servers.Cluster):
                 ended.set()
         for spender in spenders:
             spender.result()
-        self.frontends[0].call("DELETE", "/v1/topics/budget")
+        self.remove_topic("budget")
 
 
 @contextlib.contextmanager

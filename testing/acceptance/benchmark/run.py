@@ -33,7 +33,7 @@ class Run:
             yield cluster
             cluster.check()
             for topic in cluster.get("/v1/topics")["topics"]:
-                cluster.frontends[0].call("DELETE", f"/v1/topics/{topic['name']}")
+                cluster.remove_topic(topic["name"])
             kept = self.stack.pop_all()
         self.current, self.stack = cluster, kept
         for kind, servers in [("frontend", cluster.frontends), ("metadata node", cluster.nodes)]:

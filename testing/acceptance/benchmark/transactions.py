@@ -42,8 +42,7 @@ def transactional_producer(run: Run) -> None:
                 window = traffic.measure(run.seconds / 12)
                 traffic.replay()
                 rates[commit_ms].append(window.rate(traffic.acknowledged) * load.bytes / 1e6)
-                # Its merges would take CPU time from the next turn.
-                cluster.frontends[0].call("DELETE", f"/v1/topics/{load.topic}")
+                cluster.remove_topic(load.topic)
     shares = sorted(100 * transactional / plain for plain, transactional in zip(*rates.values(), strict=True))
     plain, transactional = map(statistics.median, rates.values())
     details = f"{shares[0]:.0f} to {shares[-1]:.0f}; {transactional:.1f} and {plain:.1f} MB/s"

@@ -124,8 +124,7 @@ def quorum_producers(run: Run) -> None:
             megabytes = window.rate(traffic.acknowledged) * load.bytes / 1e6
             details = f"{window.requests['put']:.1f} PUT/s, {window.metrics[INLINE_BYTES] / 1e6:.1f} MB/s through Raft; {report.cores(window)}"
             report.line(run.name, f"{name}, {partitions} partition{'s' * (partitions > 1)}, MB/s", megabytes, at_least=target, details=details)
-            # Its merges would take CPU time from the next case.
-            cluster.frontends[0].call("DELETE", f"/v1/topics/{load.topic}")
+            cluster.remove_topic(load.topic)
 
 
 def wide_producer(run: Run) -> None:
