@@ -235,14 +235,13 @@ def replay_load(partitions: int, is_merged: bool, short_size: int = 0) -> Load:
 
 
 # The short version runs the second library of a load.
+WITHOUT_SESSIONS = ("rust", "librdkafka", "python")
 WITH_GROUPS = ("java", "librdkafka", "rust")
 LIBRARIES = (*WITH_GROUPS, "python")
 # They depend on times or on timers, so they have a limit only at 10 N, and none in the short version.
 TIMED = {"node CPU ratio", "log per reader", "CPU ratio", "longest/median fetch", "speed ratio"}
 FEW_PLANS = {"plans": 0.5}
 IDLE = FEW_PLANS | {"node CPU ratio": 2.0, "log per reader": 700, "reads/s": 5}
-# Each reader of the Rust SDK is a process of its own, which sends a heartbeat every 3 s.
-IDLE_RUST = IDLE | {"node CPU ratio": 3.0}
 # Java also repeats its offset commit every 5 s, which needs a linearizable read.
 IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 3.5, "log per reader": 700}
 RENEWALS = dict.fromkeys(["entries", "log"], "each group renews its offsets once in 10 minutes")
@@ -252,8 +251,7 @@ LOOKUPS = {"plans": "the reader looks for new partitions once a minute, which pl
 SENT_ONCE = FEW_PLANS | {"sent per inline byte": 2.0}
 BACKUP = {"written": "the backup writes at its own times"}
 LOADS = [
-    Load("readers-idle", idle, "reader and second", ("python", "librdkafka"), size=50, short_size=2, at_most=IDLE, reasons=RENEWALS, nodes=3),
-    Load("readers-idle-rust", idle, "reader and second", ("rust",), size=50, at_most=IDLE_RUST, reasons=RENEWALS, nodes=3),
+    Load("readers-idle", idle, "reader and second", WITHOUT_SESSIONS, size=50, short_size=2, at_most=IDLE, reasons=RENEWALS, nodes=3),
     Load("readers-idle-java", idle, "reader and second", ("java",), size=50, at_most=IDLE_JAVA, reasons=RENEWALS, nodes=3),
     Load("readers-wide-session", wide, "record", ("java",), size=1_000, at_most=FEW_PLANS | {"CPU ratio": 3}, reasons=WIDE_COMMITS),
     Load("readers-wide-plain", wide, "record", ("rust", "librdkafka"), size=1_000, at_most=FEW_PLANS, reasons=EACH_PARTITION),
