@@ -89,5 +89,5 @@ def interrupt(step: Command, folder: pathlib.Path, environment: dict[str, str]) 
 
 
 def without_waits(output: str) -> str:
-    """The command line reports that it waits for a server that has only just started, or that runs on a busy machine."""
-    return re.sub(r"^(retrying for|waiting) up to .*\n", "", output, flags=re.MULTILINE)
+    """`carnax` and `carnax-deploy` report that they wait for a server that has only just started, or that runs on a busy machine."""
+    return re.sub(r"^(retrying for up to|waiting up to|  after \d+ s:) .*\n", "", output, flags=re.MULTILINE)
