@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
@@ -24,7 +25,8 @@ impl Handle {
             return Ok(());
         }
         let cluster = self.feature_level();
-        let level = self.old_frontends().level_of(call, cluster);
+        let now = self.stamper().own_clocks().monotonic;
+        let level = self.old_frontends().level_of(call, cluster, now);
         level.map_or(Ok(()), |level| self.check_frontend(level))
     }
 
@@ -45,6 +47,12 @@ impl Handle {
     /// The machines of the frontends that are connected to this node and do not support a level.
     pub(super) fn frontends_below(&self, level: FeatureLevel) -> BTreeSet<IpAddr> {
         self.old_frontends().below(level)
+    }
+
+    /// The time since a node has relayed a call of a frontend that does not support a level.
+    pub(super) fn since_relayed_below(&self, level: FeatureLevel) -> Option<Duration> {
+        let last = self.old_frontends().last_relayed_below(level)?;
+        Some(self.stamper().own_clocks().monotonic.saturating_sub(last))
     }
 
     pub(super) fn feature_level(&self) -> FeatureLevel {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::limits::ANNOUNCE_INTERVAL;
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{Command, FeatureLevel, Reply};
@@ -14,6 +15,8 @@ use super::{Handle, unexpected_reply};
 
 /// After this time without a message, a node may run another version.
 const HEARD_MAX: Duration = ClusterStatus::SILENCE_MAX;
+/// Each running frontend calls the leader within this time.
+const REPORTED_WITHIN: Duration = ANNOUNCE_INTERVAL.saturating_mul(2);
 
 impl Handle {
     pub(crate) async fn upgrade_cluster(&self, request: UpgradeCluster) -> Result<ClusterUpgraded, Problem> {
@@ -42,6 +45,10 @@ impl Handle {
                     .to_owned(),
             );
         }
+        if to > from && lacking.is_empty() {
+            self.check_frontends_are_known(to)?;
+        }
+
         let raised = !request.dry_run;
         if raised {
             if !lacking.is_empty() {
@@ -53,6 +60,24 @@ impl Handle {
             }
         }
         Ok(ClusterUpgraded { from: from.0, to: to.0, lacking, raised, nodes: self.node_statuses() })
+    }
+
+    /// The open connections show an old frontend only after it has called this leader directly. The caller retries the refusal,
+    /// which ends by itself unless such a frontend keeps running.
+    fn check_frontends_are_known(&self, to: FeatureLevel) -> Result<(), Problem> {
+        if self.raft().status().leads_for.is_none_or(|time| time < REPORTED_WITHIN) {
+            let detail = "the leader is new, and may not have heard from every frontend yet, retry";
+            return Err(Problem::new(ErrorCode::Unavailable, detail));
+        }
+
+        if self.since_relayed_below(to).is_some_and(|time| time < REPORTED_WITHIN) {
+            let detail = format!(
+                "a frontend that reaches the leader through another node does not support level {to}, and would be \
+                 refused: restart it with the new version"
+            );
+            return Err(Problem::new(ErrorCode::Unavailable, detail));
+        }
+        Ok(())
     }
 
     /// The reasons why the level cannot be raised: one sentence for each node or frontend that prevents it.

@@ -1,13 +1,18 @@
 //! A cluster keeps its feature level while nodes of two versions run. The level can be raised when all nodes support
 //! the new one, and is never lowered.
 
+use std::time::Duration;
+
 use carnax_core::access::{Grant, Token};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_metadata_state::FeatureLevel;
+use carnax_platform::rpc::CallError;
 use carnax_rpc::{ClusterStatus, ClusterUpgraded, CreateToken, FindToken, UpgradeCluster};
 use carnax_test_support::simulate;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 
 use crate::cluster::TestCluster;
 use crate::writer::Writer;
@@ -137,5 +142,50 @@ fn an_unreachable_node_prevents_raising_the_level() {
         cluster.wait("a node is silent", is_silent).await;
         let repeated = upgrade(&cluster, Some(NEW), false).await.unwrap();
         assert_eq!((repeated.from, repeated.to), (NEW, NEW));
+    });
+}
+
+/// Sends the headers of a report of an old frontend to a node, which relays them to the leader.
+async fn relay_old_call(cluster: &TestCluster, node: usize, leader: usize) {
+    let stream = cluster.network.connect(&cluster.nodes[node].address).await.unwrap();
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+
+    let request = hyper::Request::post("http://node/carnax.v1/ReportFrontend")
+        .header("content-type", "application/grpc")
+        .header("carnax-level", NEW - 1)
+        .header("carnax-relay", &cluster.nodes[leader].address);
+    sender.send_request(request.body(String::new()).unwrap()).await.unwrap();
+}
+
+async fn check_upgrade_must_wait(cluster: &TestCluster, leader: usize, reason: &str) {
+    let request = UpgradeCluster { to: Some(NEW), dry_run: false };
+    let answer = cluster.channel(leader).call(request, Duration::from_secs(5)).await;
+    let Err(CallError::Refused(problem)) = answer else { panic!("{answer:?}") };
+    assert!(problem.code == ErrorCode::Unavailable && problem.detail.contains(reason), "{problem}");
+}
+
+#[test]
+fn an_upgrade_waits_while_an_old_frontend_may_run_without_a_connection_to_the_leader() {
+    simulate(async {
+        let mut cluster = TestCluster::new(3);
+        cluster.feature_level_max = Some(NEW - 1);
+        cluster.start_all().await;
+        cluster.feature_level_max = None;
+        for node in 0..3 {
+            cluster.stop_node(node).await;
+        }
+        cluster.start_all().await;
+        wait_for_levels(&cluster, &[NEW, NEW, NEW]).await;
+        let leader = cluster.leader().await;
+        check_upgrade_must_wait(&cluster, leader, "the leader is new").await;
+
+        assert!(upgrade(&cluster, None, true).await.unwrap().lacking.is_empty());
+        relay_old_call(&cluster, (leader + 1) % 3, leader).await;
+        check_upgrade_must_wait(&cluster, leader, "reaches the leader through another node").await;
+
+        let raised = upgrade(&cluster, None, false).await.unwrap();
+        assert_eq!((raised.from, raised.to, raised.raised), (NEW - 1, NEW, true));
     });
 }
