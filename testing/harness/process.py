@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import threading
+from collections import Counter
 
 from harness.waiting import DEADLINE_SECONDS
 
@@ -73,6 +74,15 @@ class Process:
     def cpu_seconds(self, with_children: bool = False) -> float:
         pids = self.family() if with_children else [self.running().pid]
         return sum(int(ticks) for pid in pids for ticks in status(pid)[11:13]) / os.sysconf("SC_CLK_TCK")
+
+    def wake_ups(self) -> Counter[str]:
+        """How often each thread has slept. A thread takes its count with it when it ends."""
+        counts: Counter[str] = Counter()
+        for thread in pathlib.Path(f"/proc/{self.running().pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                [count] = re.findall(r"^voluntary_ctxt_switches:\s+(\d+)", (thread / "status").read_text(), re.MULTILINE)
+                counts[thread.name] = int(count)
+        return counts
 
     def sample_memory(self) -> None:
         """Updates `peak_mib`. Some sandboxes do not keep the peak, so this is called repeatedly."""

@@ -68,7 +68,7 @@ def selected_shapes(load: Load, options: argparse.Namespace) -> list[str]:
 
 
 def is_checked(name: str, is_larger: bool, options: argparse.Namespace) -> bool:
-    if name == "speed ratio" and not options.check_times:
+    if name in readers.NOISY and not options.check_times:
         return False
     if options.short:
         return name not in NOT_COUNTS
@@ -103,7 +103,7 @@ def main() -> None:
     parser.add_argument("--shapes", metavar="SHAPE,…", help="only these shapes")
     parser.add_argument("--scale", type=float, default=1, help="a factor for N")
     parser.add_argument("--short", action="store_true", help="fewer and smaller loads, of which only counts can fail; for debug programs")
-    parser.add_argument("--check-times", action="store_true", help="also fail if a replay is slow; one late GET can cause that")
+    parser.add_argument("--check-times", action="store_true", help="also fail if a replay is slow, or idle readers cost CPU time; both vary much")
     parser.add_argument("--budget", type=float, default=600, metavar="SECONDS", help="the CPU time of the servers at which a run is cut short")
     parser.add_argument("--store", type=pathlib.Path, help="another carnax-s3-test-server, because that of a release may lack options")
     options = parser.parse_args()

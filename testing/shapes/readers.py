@@ -22,6 +22,8 @@ from records import MB, append, value
 SMALL_BYTES = 100
 IDLE_SECONDS = 15
 NARROW_PARTITIONS = 100
+# More than the Java client needs for a record with 10,000 partitions.
+SESSION_INTERVAL_SECONDS = 0.03
 QUORUM_PARTITIONS = 6
 QUORUM_BYTES = 1_000
 REPLAY_BYTES = 5_000
@@ -48,21 +50,28 @@ def settled_readers(run: Run, groups: list[str], topic: str, partitions: int, co
     return readers
 
 
-def deliver(run: Run, readers: Readers, topic: str, records: int, partitions: int = 1) -> None:
-    """Appends one record to each of the first partitions, whenever the readers have the previous ones."""
+def deliver(run: Run, readers: Readers, topic: str, records: int, partitions: int = 1, interval_seconds: float = 0) -> None:
+    """Appends one record to each of the first partitions, whenever the readers have the previous ones and the interval has passed."""
     first = len(readers.expected)
     for start in range(first, first + records, partitions):
+        due = time.monotonic() + interval_seconds
         write(run, topic, range(start, start + partitions), partitions)
         readers.wait_for_records(range(start, start + partitions))
+        time.sleep(max(0, due - time.monotonic()))
 
 
-def node_cpu_seconds(run: Run) -> float:
-    """The CPU time of the nodes during a pause. The short version compares no times."""
+def node_work(run: Run) -> tuple[float, float]:
+    """The CPU time and the wake-ups of the nodes during a pause, which the short version omits."""
     if run.is_short:
-        return math.nan
-    before = sum(node.cpu_seconds() for node in run.cluster.nodes)
+        return math.nan, math.nan
+
+    nodes = run.cluster.nodes
+    seconds = sum(node.cpu_seconds() for node in nodes)
+    wake_ups = [node.wake_ups() for node in nodes]
     time.sleep(IDLE_SECONDS)
-    return sum(node.cpu_seconds() for node in run.cluster.nodes) - before
+
+    seconds = sum(node.cpu_seconds() for node in nodes) - seconds
+    return seconds, sum((node.wake_ups() - before).total() for node, before in zip(nodes, wake_ups, strict=True))
 
 
 def linearizable_reads(run: Run) -> float:
@@ -74,7 +83,7 @@ def idle(run: Run) -> None:
     run.start(None, store_options=S3_LATENCY)
     # The start of the cluster causes work for some seconds.
     time.sleep(0 if run.is_short else 5)
-    alone = node_cpu_seconds(run)
+    seconds_alone, wake_ups_alone = node_work(run)
     readers = settled_readers(run, own_groups(run.size), "events", 3)
 
     reads = linearizable_reads(run)
@@ -84,31 +93,36 @@ def idle(run: Run) -> None:
     run.note("reads/s", (linearizable_reads(run) - reads) / 3)
 
     log_bytes = run.counters()["log"]
-    run.note("node CPU ratio", node_cpu_seconds(run) / alone)
+    seconds, wake_ups = node_work(run)
+    run.note("node CPU ratio", seconds / seconds_alone)
+    run.note("node wake-up ratio", wake_ups / wake_ups_alone)
     run.note("log per reader", (run.counters()["log"] - log_bytes) / run.size)
 
     deliver(run, readers, "events", 1)
     readers.finish()
 
 
-def narrow_cpu(run: Run, records: int) -> float:
+def narrow_cpu(run: Run, records: int, interval_seconds: float) -> float:
     """The CPU time of the servers for the load `wide` with few partitions."""
     readers = settled_readers(run, ["narrow"], "narrow", NARROW_PARTITIONS)
     before = run.counters()["CPU µs"]
-    deliver(run, readers, "narrow", records)
+    deliver(run, readers, "narrow", records, interval_seconds=interval_seconds)
     used = run.counters()["CPU µs"] - before
     readers.finish()
     return used
 
 
-def wide(run: Run) -> None:
-    """One reader has all partitions of a topic, of which the first is busy."""
+def wide(run: Run, interval_seconds: float = 0) -> None:
+    """One reader has all partitions of a topic, of which the first is busy.
+
+    CPU times are comparable only with an interval. A client is slower with more partitions, and a record costs a server more after a longer sleep.
+    """
     records = 1_000
     run.start(None)
-    narrow = narrow_cpu(run, records)
+    narrow = narrow_cpu(run, records, interval_seconds)
     readers = settled_readers(run, ["wide"], "wide", run.size)
     with run.measure():
-        deliver(run, readers, "wide", records)
+        deliver(run, readers, "wide", records, interval_seconds=interval_seconds)
         run.result.units = records
     run.note("CPU ratio", run.result.totals["CPU µs"] / narrow)
     readers.finish()
@@ -239,21 +253,24 @@ WITHOUT_SESSIONS = ("rust", "librdkafka", "python")
 WITH_GROUPS = ("java", "librdkafka", "rust")
 LIBRARIES = (*WITH_GROUPS, "python")
 # They depend on times or on timers, so they have a limit only at 10 N, and none in the short version.
-TIMED = {"node CPU ratio", "log per reader", "CPU ratio", "longest/median fetch", "speed ratio"}
+TIMED = {"node CPU ratio", "node wake-up ratio", "log per reader", "CPU ratio", "longest/median fetch", "speed ratio"}
+# They compare two short times, between which the speed of a machine can change by half.
+NOISY = {"node CPU ratio", "speed ratio"}
 FEW_PLANS = {"plans": 0.5}
-IDLE = FEW_PLANS | {"node CPU ratio": 2.0, "log per reader": 700, "reads/s": 5}
+IDLE = FEW_PLANS | {"node CPU ratio": 2.0, "node wake-up ratio": 2.5, "log per reader": 700, "reads/s": 5}
 # Java also repeats its offset commit every 5 s, which needs a linearizable read.
-IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 3.5, "log per reader": 700}
+IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 3.5, "node wake-up ratio": 4.5, "log per reader": 700}
 RENEWALS = dict.fromkeys(["entries", "log"], "each group renews its offsets once in 10 minutes")
 WIDE_COMMITS = {"log": "Java commits all its partitions together"}
 EACH_PARTITION = {"CPU µs": "without a fetch session, each request names all partitions"}
 LOOKUPS = {"plans": "the reader looks for new partitions once a minute, which plans each existing one"}
 SENT_ONCE = FEW_PLANS | {"sent per inline byte": 2.0}
 BACKUP = {"written": "the backup writes at its own times"}
+wide_session = functools.partial(wide, interval_seconds=SESSION_INTERVAL_SECONDS)
 LOADS = [
     Load("readers-idle", idle, "reader and second", WITHOUT_SESSIONS, size=50, short_size=2, at_most=IDLE, reasons=RENEWALS, nodes=3),
     Load("readers-idle-java", idle, "reader and second", ("java",), size=50, at_most=IDLE_JAVA, reasons=RENEWALS, nodes=3),
-    Load("readers-wide-session", wide, "record", ("java",), size=1_000, at_most=FEW_PLANS | {"CPU ratio": 3}, reasons=WIDE_COMMITS),
+    Load("readers-wide-session", wide_session, "record", ("java",), size=1_000, at_most=FEW_PLANS | {"CPU ratio": 3}, reasons=WIDE_COMMITS),
     Load("readers-wide-plain", wide, "record", ("rust", "librdkafka"), size=1_000, at_most=FEW_PLANS, reasons=EACH_PARTITION),
     Load("readers-wide-python", wide, "record", ("python",), size=1_000, at_most={"plans": 100}, reasons=EACH_PARTITION | LOOKUPS),
     Load("readers-topics", topics, "topic", ("java", "librdkafka"), size=200, at_most={"longest/median fetch": 3}, nodes=3),
