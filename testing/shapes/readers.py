@@ -22,7 +22,7 @@ from records import MB, append, value
 SMALL_BYTES = 100
 IDLE_SECONDS = 15
 NARROW_PARTITIONS = 100
-# More than the Java client needs for a record with 10,000 partitions.
+# About what the Java client needs for a record with 10,000 partitions.
 SESSION_INTERVAL_SECONDS = 0.03
 QUORUM_PARTITIONS = 6
 QUORUM_BYTES = 1_000
@@ -261,7 +261,7 @@ IDLE = FEW_PLANS | {"node CPU ratio": 2.0, "node wake-up ratio": 2.5, "log per r
 # Java also repeats its offset commit every 5 s, which needs a linearizable read.
 IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 3.5, "node wake-up ratio": 4.5, "log per reader": 700}
 RENEWALS = dict.fromkeys(["entries", "log"], "each group renews its offsets once in 10 minutes")
-WIDE_COMMITS = {"log": "Java commits all its partitions together"}
+WIDE_COMMITS = dict.fromkeys(["log", "CPU µs"], "Java commits all its partitions together; the CPU ratio has its own limit")
 EACH_PARTITION = {"CPU µs": "without a fetch session, each request names all partitions"}
 LOOKUPS = {"plans": "the reader looks for new partitions once a minute, which plans each existing one"}
 SENT_ONCE = FEW_PLANS | {"sent per inline byte": 2.0}
