@@ -141,7 +141,7 @@ def follow_imports(reader: Reader) -> None:
     start_dev(reader)
     old.run_block("""echo '"string"' >note.avsc; echo '"long"' >count.avsc""")
     old.run_block("carnax schema register notes-value note.avsc; carnax schema register counts-value count.avsc")
-    token = query(old, "token create --grant admin")["token"]
+    token = old.environment["CARNAX_TOKEN"] = query(old, "token create --grant admin")["token"]
 
     places = {"https://registry.example.com": f"{old.environment['CARNAX_ENDPOINT']}/registry", "password": token}
     reader.run_block(block("schemas/using.md#Moving from another registry", places))

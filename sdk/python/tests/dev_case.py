@@ -37,5 +37,6 @@ class DevCase(unittest.TestCase):
         self.topic.create()
         self.queue.create([self.name])
 
-    def call(self, method: str, path: str, body: object = None) -> Any:
-        return httpx.request(method, f"{self.endpoint}/v1{path}", json=body, timeout=DEADLINE_SECONDS).raise_for_status().json()
+    def call(self, method: str, path: str, body: object = None, token: str | None = None) -> Any:
+        headers = {"authorization": f"Bearer {token}"} if token else {}
+        return httpx.request(method, f"{self.endpoint}/v1{path}", json=body, headers=headers, timeout=DEADLINE_SECONDS).raise_for_status().json()
