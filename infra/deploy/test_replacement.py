@@ -12,6 +12,7 @@ import tempfile
 import threading
 import time
 import unittest
+import urllib.request
 from pathlib import Path
 from unittest import mock
 
@@ -20,6 +21,7 @@ import upgrade
 from background import Background
 from commands import INFRA, CommandLine, Failure, run
 from harness.ports import free_port
+from harness.waiting import wait_for
 from plan import Plan
 
 PROGRAMS = Path(sys.argv.pop()).resolve()
@@ -53,6 +55,7 @@ class Replacement(unittest.TestCase):
         # Otherwise, each request to a cluster that is down takes 8 s.
         settings = {"CARNAX_LISTEN": frontend, "CARNAX_METADATA": ",".join(self.addresses), "CARNAX_METADATA_DEADLINE_MS": "3000"}
         self.processes["frontend"].start([PROGRAMS / "carnax-frontend"], self.store | settings)
+        wait_for("start of the frontend", lambda: urllib.request.urlopen(f"http://{frontend}/healthz", timeout=10)).close()
 
         self.carnax = CommandLine(PROGRAMS / "carnax", f"http://{frontend}", {})
         self.target = mock.Mock(start_seconds=120, terraform=mock.Mock(root=self.folder, environment={}))
@@ -74,7 +77,7 @@ class Replacement(unittest.TestCase):
         self.assertIn(f"lose its majority without node 1: first start or replace {self.addresses[2]}", self.output.getvalue())
         self.replace(NODES)
         self.assertEqual(self.replaced, ["3", "1", "2"])
-        self.assertEqual(self.working_voters(), set(self.addresses))
+        wait_for("three working voters", lambda: self.working_voters() == set(self.addresses))
 
     def test_all_nodes_are_replaced_if_their_first_boots_have_failed(self) -> None:
         plan = Plan({"output_changes": {"outdated_metadata_nodes": {"after": NODES}}})

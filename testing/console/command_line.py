@@ -13,6 +13,7 @@ from typing import Any
 import shop
 from harness.network import Loopback
 from harness.servers import TOKEN, Cluster
+from harness.terminal import without_waits
 from harness.waiting import wait_for
 
 Variables = dict[str, str] | None
@@ -74,7 +75,7 @@ def read_in_a_terminal(cluster: Cluster) -> None:
         shown = in_a_terminal(cluster, *arguments)
         assert "202e" in shown and not set(shown) & set("\x1b\x9b\u202e\r"), (arguments, shown)
 
-    assert json.loads(in_a_terminal(cluster, *consume, "--output", "json"))["value"] == text
+    assert json.loads(without_waits(in_a_terminal(cluster, *consume, "--output", "json")))["value"] == text
     assert carnax(cluster, *consume).stdout.decode() == f"{text}\n"
     assert group in carnax(cluster, "group", "list").stdout.decode()
 

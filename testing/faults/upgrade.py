@@ -25,10 +25,7 @@ def replace(server: Server, programs: pathlib.Path, cluster: Cluster, clients: l
 
 
 def lead(node: Server, cluster: Cluster, clients: load.Load) -> None:
-    """Makes a node the leader."""
-    if cluster.leader() is not node:
-        cluster.carnax("cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
-    wait_for(f"leadership of {node.name}", lambda: cluster.leader() is node)
+    cluster.make_leader(node)
     clients.settle()
 
 

@@ -196,6 +196,16 @@ class Cluster:
     def leader(self) -> Server:
         return wait_for("leader", lambda: next((node for node in self.nodes if node.metric("carnax_metadata_leading")), None))
 
+    def make_leader(self, node: Server) -> None:
+        """A transfer fails if the node answers late, which it may do just after its start."""
+
+        def leads() -> bool:
+            if self.leader() is not node:
+                self.attempt("cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
+            return self.leader() is node
+
+        wait_for(f"leadership of {node.name}", leads, pause_seconds=1)
+
     def followers(self) -> list[Server]:
         leader = self.leader()
         return [node for node in self.nodes if node is not leader]

@@ -15,6 +15,7 @@ from harness import providers
 from harness.kafka_protocol import Codec
 from harness.network import Loopback
 from harness.servers import TOKEN, Cluster
+from harness.terminal import without_waits
 from harness.waiting import wait_for
 from subjects import Subject
 
@@ -25,7 +26,7 @@ def carnax(cluster: Cluster, *arguments: str, token: str = TOKEN, code: int = 0)
     settings = {"PATH": os.environ["PATH"], "CARNAX_ENDPOINT": endpoint, "CARNAX_TOKEN": token, "CARNAX_CA_FILE": str(cluster.folder / "ca.pem")}
     result = subprocess.run([cluster.programs / "carnax", *arguments], env=settings, capture_output=True, text=True)
     assert result.returncode == code, (arguments, result)
-    return result.stdout + result.stderr
+    return result.stdout + without_waits(result.stderr)
 
 
 def statuses(cluster: Cluster, principals: list[Caller]) -> set[int]:

@@ -83,13 +83,13 @@ def check(cluster: Cluster, versions: list[pathlib.Path], phase: str) -> None:
 
 def cause_relayed_calls(cluster: Cluster, leader: Server) -> None:
     """For some seconds after a node has not answered, frontends from version 0.6 on reach it through another one."""
-    make_leader(cluster, leader)
+    cluster.make_leader(leader)
     leader.kill()
     cluster.carnax("topic", "create", "while-the-leader-is-down")
 
     leader.start()
     leader.wait_until_ready()
-    make_leader(cluster, leader)
+    cluster.make_leader(leader)
     cluster.carnax("topic", "create", "after-its-return")
 
 
@@ -102,12 +102,6 @@ def check_checksums_are_refused(frontend: Server) -> None:
         raise AssertionError(f"nodes of version 0.4 compare their states: {frontend.call('GET', '/v1/cluster?checksums=true')}")
     except urllib.error.HTTPError as error:
         assert error.code == 409 and b"runs version 0.4" in error.read()
-
-
-def make_leader(cluster: Cluster, node: Server) -> None:
-    if cluster.leader() is not node:
-        cluster.carnax("cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
-    wait_for(f"leadership of {node.name}", lambda: cluster.leader() is node)
 
 
 def check_refusal(cluster: Cluster, old: pathlib.Path) -> None:
@@ -146,11 +140,11 @@ def main() -> None:
         check(cluster, [new], "old nodes")
         first, *others = cluster.nodes
         replace(first, new, cluster)
-        make_leader(cluster, others[0])
+        cluster.make_leader(others[0])
         check_upgrade_is_refused(frontend, "restart it with the new version")
         if old_level == UNSAFE_CHECKSUMS_LEVEL:
             check_checksums_are_refused(frontend)
-        make_leader(cluster, first)
+        cluster.make_leader(first)
         check(cluster, [old, new], "a new leader of old nodes")
         for node in others:
             replace(node, new, cluster)

@@ -78,7 +78,7 @@ impl Frontend {
         self.outputs_as(token, arguments).0
     }
 
-    /// The standard output and the standard error of `carnax`.
+    /// The standard output and the standard error of `carnax`, without the notice about a late response on a busy machine.
     #[track_caller]
     pub(crate) fn outputs_as(&self, token: &str, arguments: &str) -> (String, String) {
         let output = Command::new(env!("CARGO_BIN_EXE_carnax"))
@@ -91,7 +91,9 @@ impl Frontend {
             .unwrap();
         let messages = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.success(), "{arguments}: {messages}");
-        (String::from_utf8(output.stdout).unwrap(), messages)
+
+        let messages = messages.split_inclusive('\n').filter(|line| !line.starts_with("waiting up to "));
+        (String::from_utf8(output.stdout).unwrap(), messages.collect())
     }
 
     pub(crate) fn get(&self, path: &str) -> Response {
