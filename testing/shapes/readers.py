@@ -86,11 +86,11 @@ def idle(run: Run) -> None:
     seconds_alone, wake_ups_alone = node_work(run)
     readers = settled_readers(run, own_groups(run.size), "events", 3)
 
-    reads = linearizable_reads(run)
+    start, reads = time.monotonic(), linearizable_reads(run)
     with run.measure():
         time.sleep(3)
         run.result.units = run.size * 3
-    run.note("reads/s", (linearizable_reads(run) - reads) / 3)
+    run.note("reads/s", (linearizable_reads(run) - reads) / (time.monotonic() - start))
 
     log_bytes = run.counters()["log"]
     seconds, wake_ups = node_work(run)
