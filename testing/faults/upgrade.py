@@ -33,6 +33,17 @@ def feature_level(cluster: Cluster) -> int:
     return int(cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["feature_level"])
 
 
+def raise_level(cluster: Cluster) -> None:
+    """If a frontend of version 0.2 stops without telling the leader, it counts as running for 6 s. No other refusal is expected."""
+
+    def is_raised() -> bool:
+        result = cluster.attempt("cluster", "upgrade")
+        assert result.returncode == 0 or "if it has just stopped" in result.stderr, result.stderr
+        return result.returncode == 0
+
+    wait_for("upgrade without the stopped frontends", is_raised, seconds=15, pause_seconds=1)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("old", type=pathlib.Path, help="folder with the servers of a release")
@@ -49,7 +60,7 @@ def main() -> None:
         lead(second, cluster, clients)
         for server in [third, second, *cluster.frontends]:
             replace(server, new, cluster, clients)
-        cluster.carnax("cluster", "upgrade")
+        raise_level(cluster)
         wait_for("higher feature level", lambda: feature_level(cluster) > old_level)
         clients.settle()
         # The leader reads a log that has entries of both levels.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::limits::ANNOUNCE_INTERVAL;
+use carnax_core::limits::{ANNOUNCE_EXPIRY, ANNOUNCE_INTERVAL};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{Command, FeatureLevel, Reply};
@@ -108,7 +108,10 @@ impl Handle {
         let outdated =
             if to >= FeatureLevel::TRANSACTIONS { self.0.parts.frontends.outdated() } else { Vec::new() };
         let outdated = outdated.into_iter().map(|address| {
-            format!("the frontend at {address} serves Kafka clients with an older version: restart it with the new version")
+            format!(
+                "the frontend at {address} serves Kafka clients with an older version: restart it with the new version, \
+                 or retry in {ANNOUNCE_EXPIRY:?} if it has just stopped"
+            )
         });
         let refused = self.frontends_below(to).into_iter().map(|machine| {
             format!("a frontend on {machine} does not support level {to}, and would be refused: restart it with the new version")

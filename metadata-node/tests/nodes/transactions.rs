@@ -89,6 +89,7 @@ fn an_older_kafka_frontend_prevents_level_12_and_is_not_listed_at_it() {
         let refused = cluster.call(upgrade.clone()).await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::Conflict);
         assert!(refused.detail.contains("old:9092") && !refused.detail.contains("new:9092"), "{refused}");
+        assert!(refused.detail.ends_with("retry in 6s if it has just stopped"), "{refused}");
 
         cluster.call(AnnounceFrontend { leaving: true, ..old.clone() }).await.unwrap();
         cluster.call(upgrade).await.unwrap();
