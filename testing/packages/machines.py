@@ -287,6 +287,7 @@ def main():
     arguments.add_argument("--folder", type=pathlib.Path, default=target, help="for the disks of the machines; not below /tmp")
     arguments = arguments.parse_args()
     package = arguments.package.resolve()
+    assert not arguments.folder.resolve().is_relative_to("/tmp"), f"{arguments.folder} is below /tmp, which the object store cannot see"
     arguments.folder.mkdir(parents=True, exist_ok=True)
     folder = pathlib.Path(tempfile.mkdtemp(prefix="run-", dir=arguments.folder.resolve()))
     with contextlib.ExitStack() as cleanup:
