@@ -38,7 +38,8 @@ def raise_level(cluster: Cluster) -> None:
 
     def is_raised() -> bool:
         result = cluster.attempt("cluster", "upgrade")
-        assert result.returncode == 0 or "if it has just stopped" in result.stderr, result.stderr
+        reasons = result.stderr.partition("error: conflict: ")[2].partition("\n")[0].split("; ")
+        assert result.returncode == 0 or all(reason.endswith("if it has just stopped") for reason in reasons), result.stderr
         return result.returncode == 0
 
     wait_for("upgrade without the stopped frontends", is_raised, seconds=15, pause_seconds=1)

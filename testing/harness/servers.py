@@ -201,7 +201,8 @@ class Cluster:
 
         def leads() -> bool:
             if self.leader() is not node:
-                self.attempt("cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
+                result = self.attempt("cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
+                assert result.returncode == 0 or re.search("no answer from|was not elected", result.stderr), result.stderr
             return self.leader() is node
 
         wait_for(f"leadership of {node.name}", leads, pause_seconds=1)
