@@ -85,7 +85,7 @@ spec:
           labelSelector: { matchLabels: { app: carnax-metadata } }
       containers:
         - name: metadata-node
-          image: "carnax-metadata-node:0.7.0-dev"
+          image: "carnax-metadata-node:0.8.0-dev"
           command: [carnax-metadata-node]
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError

@@ -34,7 +34,7 @@ pub use encoded::{AnyReply, EncodedCall};
 pub use server::{Incoming, RequestStream, Router, serve, serve_within};
 
 /// The highest feature level that this build supports. It is sent with each call.
-pub const LEVEL: u32 = 16;
+pub const LEVEL: u32 = 17;
 const LEVEL_HEADER: &str = "carnax-level";
 const RELAY_HEADER: &str = "carnax-relay";
 const RELAYED_HEADER: &str = "carnax-relayed";

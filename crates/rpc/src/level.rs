@@ -102,3 +102,6 @@ pub const QUEUE_LIMITS: u32 = V0_7;
 pub const KEY_PLACEMENT: u32 = V0_7;
 /// The metadata nodes store a Kafka batch only directly after its unacknowledged predecessor.
 pub const BATCH_LINKS: u32 = V0_7;
+
+/// The level of version 0.8.
+pub const V0_8: u32 = 17;

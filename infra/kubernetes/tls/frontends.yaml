@@ -76,7 +76,7 @@ spec:
           labelSelector: { matchLabels: { app: carnax-frontend } }
       containers:
         - name: frontend
-          image: "carnax-frontend:0.7.0-dev"
+          image: "carnax-frontend:0.8.0-dev"
           command: [carnax-frontend]
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError

@@ -25,7 +25,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: "carnax-metadata-node:0.7.0-dev"
+          image: "carnax-metadata-node:0.8.0-dev"
           command: [carnax-metadata-node]
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError

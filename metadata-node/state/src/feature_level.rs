@@ -35,9 +35,12 @@ impl FeatureLevel {
     /// | 14 | all changes of version 0.5 |
     /// | 15 | all changes of version 0.6 |
     /// | 16 | all changes of version 0.7 |
+    /// | 17 | all changes of version 0.8 |
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
-    pub const CURRENT: Self = Self::V0_7;
+    pub const CURRENT: Self = Self::V0_8;
+    /// Introduced all changes of version 0.8.
+    pub const V0_8: Self = Self(17);
     /// Introduced all changes of version 0.7.
     pub const V0_7: Self = Self(16);
     /// Introduced all changes of version 0.6.
