@@ -15,7 +15,7 @@ export CARNAX_TOKEN=$CARNAX_ADMIN_TOKEN
 "$carnax" dev --dir "$scratch/data" --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 >"$scratch/greeting" 2>"$scratch/log" &
 dev=$!
 trap 'kill "$dev" 2>/dev/null || true; rm -rf "$scratch"' EXIT
-until grep -q CARNAX_ENDPOINT "$scratch/greeting"; do
+until grep -qs CARNAX_ENDPOINT "$scratch/greeting"; do
   kill -0 "$dev"
   sleep 0.1
 done
@@ -160,7 +160,9 @@ for query in dead 'redriven&once_ms=0' 'ended&once_ms=0'; do
 done
 settlement=$(call POST /v1/queues/mailer/receive '{"max":3}' | jq '.messages | {reject: [.[0].receipt, .[1].receipt], ack: [.[2].receipt]}')
 change POST /v1/queues/mailer/settle "$settlement"
-change GET '/v1/topics/mail-dead/partitions/0/records?offset=1&wait_ms=20000'
+for offset in 0 1; do
+  change GET "/v1/topics/mail-dead/partitions/0/records?offset=$offset&wait_ms=20000"
+done
 mail=$(call GET /v1/topics/mail | jq --raw-output .topic_id)
 "$carnax" queue redrive mailer --message "$mail-0-1" >>"$scratch/log"
 # The queue keeps its default topic.
@@ -177,6 +179,34 @@ change PUT /v1/topics/stock '{"partitions":2,"config":{"cleanup.policy":"compact
 change POST /v1/topics/stock/records "$(jq --null-input '{records: [range(8) | {key: "1000\(. % 6)", value: {count: .} | tojson}]}')"
 change GET /iceberg/v1/namespaces/topics/tables/stock
 
+# The limits hold two of three jobs back. The one that has started has ended its once key.
+change PUT /v1/topics/hooks '{"partitions":4,"config":{"retention.ms":"-1","key.placement.enforced":"true"}}'
+change PUT /v1/queues/caller '{"topics":["hooks"],"config":{"rate.max":"1","rate.period.ms":"86400000","partition.concurrency.max":"5"}}'
+for tenant in 0 1 2; do
+  change POST "/v1/topics/hooks/records?once=hook-$tenant&once_until=start" '{"records":[{"key":"tenant-'"$tenant"'","value":"hook"}]}'
+  ((tenant > 0)) || change POST /v1/queues/caller/receive '{"lease_ms":3600000}'
+done
+
+# The key belongs in partition 3, and also has a value in another one.
+change PUT /v1/topics/strays '{"partitions":4,"config":{"retention.ms":"-1"}}'
+change POST /v1/topics/strays/records '{"records":[{"key":"tenant-1","value":"stray","partition":0}]}'
+change POST /v1/topics/strays/records '{"records":[{"key":"tenant-1","value":"newer"}]}'
+
+insert_invoice() {
+  change POST /v1/topics/invoices/records "$(jq '{records: [{key: {id} | tojson, value: {before: null, after: ., op: "c", source: {
+    connector: "postgresql", schema: "public", table: "invoices", sequence: ["\(.id)", "\(.id)"] | tojson}} | tojson}]}' <<<"$1")"
+  change GET /iceberg/v1/namespaces/topics/tables/invoices
+}
+
+# The first declared migration has run, and the second has not.
+change PUT /v1/topics/invoices '{"partitions":1,"config":{"retention.ms":"-1","table.mode":"cdc"}}'
+insert_invoice '{"id":1,"total":10}'
+"$carnax" table migrate invoices --renamed total amount >>"$scratch/log"
+insert_invoice '{"id":2,"amount":20}'
+"$carnax" table migrate invoices --default archived false --null coupon >>"$scratch/log"
+
+"$carnax" cluster settings cluster.name=sample inline.bytes.per.second=1000000 >/dev/null
+
 for job in merge compact_keys page_out collect_dead; do
   until has_finished "$job"; do sleep 0.2; done
 done
@@ -184,7 +214,7 @@ done
 change PUT /v1/topics/small '{"partitions":1,"config":{"retention.ms":"-1","append.durability":"quorum"}}'
 change POST /v1/topics/small/records '{"records":[{"value":"small"}]}'
 
-for topic in codecs bytes table many kafka small paid orders changes; do
+for topic in codecs bytes table many kafka small paid orders changes hooks; do
   record GET "/v1/topics/$topic"
 done
 for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/{0,1} many/partitions/0 {kafka,small,paid,dead,later,people,returned}/partitions/0; do
@@ -201,7 +231,7 @@ FILTER='del(.open_ms, .producer_id)' record GET /v1/transactions/payer
 FILTER='del(.oldest_age_ms)' record GET /v1/queues/work
 record GET /registry/subjects/orders-value/versions/1
 record GET '/v1/topics/orders/partitions/0/records?at=earliest&encoding=schema'
-for table in orders changes stock; do
+for table in orders changes stock invoices; do
   FILTER='{metadata: .metadata | {"table-uuid", schemas, snapshots: [.snapshots[] | {summary}]}}' \
     record GET "/iceberg/v1/namespaces/topics/tables/$table"
 done
@@ -222,6 +252,17 @@ done
 for key in dead redriven; do
   record POST "/v1/topics/mail/records?once=$key" '{"records":[{"value":"a duplicate"}]}'
 done
+FILTER='del(.oldest_age_ms, .status)' record GET /v1/queues/caller
+record POST /v1/queues/caller/receive '{}'
+for tenant in 0 1 2; do
+  record GET "/v1/queues/caller/messages?once=hook-$tenant"
+done
+record POST '/v1/topics/hooks/records?once=hook-1&once_until=start' '{"records":[{"key":"tenant-1","value":"a duplicate"}]}'
+for topic in hooks strays; do
+  record GET "/v1/topics/$topic/key?key=tenant-1&at=latest"
+done
+record GET '/v1/topics/hooks/key?key=tenant-1'
+FILTER='{columns, rows, condition, declared_columns}' record GET /v1/tables/invoices
 record GET /v1/disabled-principals
 record GET /v1/deleted-topics
 record GET /v1/users
