@@ -87,10 +87,12 @@ def test_tables(case: str) -> None:
     run("testing/tables/run.sh", *case.split())
 
 
-def test_continued_tables() -> None:
-    """Upgrades tables from the newest release, and reads their old and new files with DuckDB and PyIceberg."""
+# The tables of version 0.6 do not protect their files yet.
+@cases(VERSIONS[-1], long=["0.6"])
+def test_continued_tables(case: str) -> None:
+    """Upgrades tables from the newest release, and reads their old and new files with DuckDB and PyIceberg; with --long, also from 0.6."""
     need_modules(*QUERY_ENGINES)
-    run("testing/tables/continued.py", released_servers(VERSIONS[-1]), PROGRAMS)
+    run("testing/tables/continued.py", released_servers(case), PROGRAMS)
 
 
 @cases("--seeds 0 6", long=[""])

@@ -1,4 +1,4 @@
-"""Goal: the tables of the last release continue after an upgrade, and DuckDB and PyIceberg read old and new files together."""
+"""Goal: the tables of a release continue after an upgrade, and DuckDB and PyIceberg read old and new files together."""
 
 import argparse
 import json
@@ -48,7 +48,7 @@ class Tables:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("released", type=pathlib.Path, help="folder with the servers of the last release")
+    parser.add_argument("released", type=pathlib.Path, help="folder with the servers of a release")
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     arguments = parser.parse_args()
 
