@@ -10,8 +10,8 @@ set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 
-CRATES=(anyhow bytes carnax carnax_core carnax_test_certificates futures http http_body_util hyper hyper_util proptest rmp_serde rustls serde
-  serde_json tokio tokio_rustls tokio_util crc32c flate2 kafka_protocol lz4_flex snap zstd)
+CRATES=(anyhow bytes carnax carnax_core carnax_test_certificates carnax_test_support futures http http_body_util hyper hyper_util proptest rmp_serde
+  rustls serde serde_json tokio tokio_rustls tokio_util crc32c flate2 kafka_protocol lz4_flex snap zstd)
 
 # Cargo would build the dependencies again for another workspace.
 compile() {
