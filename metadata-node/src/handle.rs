@@ -6,6 +6,7 @@
 
 mod activity;
 mod admission;
+mod backup;
 mod bucket;
 mod classic_groups;
 mod cluster;
@@ -89,6 +90,8 @@ struct Inner {
     read_activity: ReadActivity,
     /// The last log entry that is known to be archived.
     archived: AtomicU64,
+    /// The last log entry whose archiving a frontend has requested.
+    archive_requested: AtomicU64,
     /// Without an archive: the term in which the bucket records that this leader deletes objects all the same.
     off_term: AtomicU64,
     /// The last term in which this node has led, and had applied all earlier entries.
@@ -159,6 +162,7 @@ impl Handle {
             store_usage,
             read_activity: ReadActivity::default(),
             archived: AtomicU64::default(),
+            archive_requested: AtomicU64::default(),
             off_term: AtomicU64::default(),
             informed_term: AtomicU64::default(),
             backup_start: AtomicU64::default(),

@@ -106,6 +106,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::mirror::ListMirroredTopics => list_mirrored_topics,
         rpc::ListManifests => list_manifests,
         rpc::FindToken => find_token,
+        rpc::backup::RequestBackup => request_backup,
         rpc::DescribeUsage => describe_usage,
         rpc::activity::DescribeActivity => describe_activity,
         rpc::inline_usage::DescribeInlineUsage => describe_inline_usage,

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::queue::TAKE_OVER_ADVICE;
 use crate::exit::UsageError;
+use crate::interrupt::Interrupts;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, printable, table};
 
@@ -111,6 +112,8 @@ impl Token {
                 if let Some(time) = expires_in {
                     token = token.expires_in(time);
                 }
+                // The first token exists seconds before the response, and the cluster is closed without its secret.
+                let _ignored = Interrupts::new()?;
                 let created = admin.create_token(&token).await?;
                 out.document(&created, |created| format!("{}\n", created.token))?;
                 message(&format!("created token {}; its secret is not shown again", created.description.id));

@@ -77,6 +77,8 @@ pub mod content_type {
 pub mod header {
     /// Identifies a request in logs; chosen by the client or the frontend, always present in the response.
     pub const REQUEST_ID: &str = "carnax-request-id";
+    /// `pending` in the response to a change of access that has taken effect, but that a restore would still undo.
+    pub const BACKUP: &str = "carnax-backup";
     /// The producer id, for deduplication. The next three headers are used only with it.
     pub const PRODUCER_ID: &str = "carnax-producer-id";
     /// The producer's epoch, from 0; default 0.

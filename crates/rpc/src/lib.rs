@@ -23,6 +23,7 @@ macro_rules! calls {
 pub mod acl;
 pub mod activity;
 mod audit;
+pub mod backup;
 mod batch_link;
 pub mod bucket;
 mod check;

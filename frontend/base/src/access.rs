@@ -17,6 +17,7 @@
 
 pub mod admission;
 mod caller;
+mod changes;
 mod claimed;
 mod credentials;
 mod evidence;
@@ -46,7 +47,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::TokenRequirement;
 use crate::health::{Health, Status};
-use crate::iam::IamAdmins;
+use crate::iam::IamPolicy;
 use crate::metadata_client::MetadataClient;
 use crate::metrics::Metrics;
 use crate::quota::QuotaLimiter;
@@ -58,6 +59,7 @@ use rights::RightsCache;
 use token_cache::{CachedToken, TokenCache};
 
 pub use caller::Caller;
+pub use changes::BackupState;
 pub use claimed::take_claimed;
 pub use credentials::SignedRead;
 pub use evidence::Evidence;
@@ -65,7 +67,7 @@ pub use explain::Explanation;
 pub use presented::Presented;
 pub use scram::{ScramClaim, ScramProof};
 pub use token_cache::CACHE_TTL;
-pub use users::admin::Standing;
+pub use users::admin::{ChangedUsers, Standing};
 
 /// Timeout for recording that a token was used. A failure has no effect on the request.
 const TOUCH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,8 +86,7 @@ enum Purpose {
 pub struct Access {
     requirement: TokenRequirement,
     pub providers: Option<Arc<Providers>>,
-    /// `None` unless IAM callers are principals.
-    iam_admins: Option<IamAdmins>,
+    iam: IamPolicy,
     client: Arc<MetadataClient>,
     clock: Arc<dyn Clock>,
     tokens: TokenCache,
@@ -98,7 +99,7 @@ impl Access {
     pub fn new(
         requirement: TokenRequirement,
         providers: Option<Arc<Providers>>,
-        iam_admins: Option<IamAdmins>,
+        iam: IamPolicy,
         client: Arc<MetadataClient>,
         clock: Arc<dyn Clock>,
         quotas: Arc<QuotaLimiter>,
@@ -106,7 +107,7 @@ impl Access {
     ) -> Self {
         let tokens = TokenCache::new(Arc::clone(&client), Arc::clone(&clock), Arc::clone(&metrics));
         let rights = RightsCache::new(Arc::clone(&client), Arc::clone(&clock));
-        Self { requirement, providers, iam_admins, client, clock, tokens, rights, quotas, metrics }
+        Self { requirement, providers, iam, client, clock, tokens, rights, quotas, metrics }
     }
 
     /// Authenticates a request.
@@ -220,6 +221,7 @@ impl Access {
             Some(Known { principal, proof, .. }) => {
                 self.admit_user(Arc::clone(principal), proof.clone()).await
             }
+            None if self.is_unrestricted(caller) => Ok(caller.clone()),
             None => self.anonymous(self.requirement).await,
         };
         match current {
@@ -262,18 +264,18 @@ impl Access {
     async fn anonymous(&self, requirement: TokenRequirement) -> Result<Caller, Problem> {
         let is_open = match requirement {
             TokenRequirement::Always => false,
-            TokenRequirement::IfAnyExist => self.tokens.get(None).await?.count == 0,
+            TokenRequirement::IfAnyExist => self.tokens.is_empty().await?,
             TokenRequirement::Never => true,
         };
         if is_open {
             return Ok(Caller::new(Identity::Anonymous));
         }
-        Err(unauthenticated(match self.iam_admins {
-            Some(_) => {
+        Err(unauthenticated(match self.iam {
+            IamPolicy::Unrestricted | IamPolicy::Principal(_) => {
                 "IAM caller or access token required: sign the request for an endpoint with IAM authorization, or send \
                  `Authorization: Bearer carnax_<id>_<secret>`"
             }
-            None => "access token required: send `Authorization: Bearer carnax_<id>_<secret>`",
+            IamPolicy::Ignored => "access token required: send `Authorization: Bearer carnax_<id>_<secret>`",
         }))
     }
 

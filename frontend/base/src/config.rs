@@ -20,7 +20,7 @@ use carnax_platform::watchdog::WatchdogSettings;
 use clap::{Args, Command, FromArgMatches, Parser, ValueEnum};
 
 use crate::deliberate_bugs::DeliberateBugs;
-use crate::iam::IamAdmins;
+use crate::iam::{IamAdmins, IamPolicy};
 pub use access_rule::{AccessRule, TokenRequirement};
 pub use cors::CorsSettings;
 use ingest_rules::IngestRules;
@@ -142,6 +142,9 @@ pub struct Settings {
     /// requests, such as Lambda.
     #[arg(skip)]
     pub watch_commits_on_demand: bool,
+    /// Whether all requests come from this process, as in a Lambda function that only calls its own HTTP API.
+    #[arg(skip)]
+    pub serves_only_itself: bool,
     /// The administrators with the access rule `iam`; `None` in programs whose requests have no IAM callers.
     #[arg(skip)]
     pub iam_admins: Option<IamAdmins>,
@@ -351,13 +354,24 @@ impl Settings {
     /// Which requests to a listen address need a token; `None` if the access rule is not allowed for it.
     pub fn token_requirement_on(&self, listen: &str) -> Option<TokenRequirement> {
         match (self.access, is_loopback(listen)) {
+            _ if self.serves_only_itself => Some(TokenRequirement::Never),
             _ if self.identity.is_some() => Some(TokenRequirement::Always),
             (Some(AccessRule::Tokens | AccessRule::Iam), _) | (None, false) => Some(TokenRequirement::Always),
-            (None, true) => Some(TokenRequirement::IfAnyExist),
-            (Some(AccessRule::Open), true) | (Some(AccessRule::OpenToTheNetwork), _) => {
-                Some(TokenRequirement::Never)
+            (None | Some(AccessRule::Open), true) | (Some(AccessRule::OpenToTheNetwork), _) => {
+                Some(TokenRequirement::IfAnyExist)
             }
             (Some(AccessRule::Open), false) => None,
+        }
+    }
+
+    /// What the IAM caller of a request may do.
+    pub fn iam_policy(&self) -> IamPolicy {
+        match (self.access, &self.iam_admins) {
+            (Some(AccessRule::Iam), Some(admins)) => IamPolicy::Principal(admins.clone()),
+            (Some(AccessRule::OpenToTheNetwork), Some(_)) if self.identity.is_none() => {
+                IamPolicy::Unrestricted
+            }
+            _ => IamPolicy::Ignored,
         }
     }
 
@@ -462,7 +476,7 @@ mod tests {
             assert_eq!(rule(listen, Some(AccessRule::Tokens)), Some(TokenRequirement::Always), "{listen}");
             assert_eq!(
                 rule(listen, Some(AccessRule::OpenToTheNetwork)),
-                Some(TokenRequirement::Never),
+                Some(TokenRequirement::IfAnyExist),
                 "{listen}"
             );
         }
@@ -472,7 +486,7 @@ mod tests {
         }
         for listen in ["127.0.0.1:8080", "[::1]:8080", "localhost:0"] {
             assert_eq!(rule(listen, None), Some(TokenRequirement::IfAnyExist), "{listen}");
-            assert_eq!(rule(listen, Some(AccessRule::Open)), Some(TokenRequirement::Never), "{listen}");
+            assert_eq!(rule(listen, Some(AccessRule::Open)), Some(TokenRequirement::IfAnyExist), "{listen}");
         }
     }
 

@@ -32,6 +32,17 @@ pub struct IamCaller {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IamAdmins(BTreeSet<String>);
 
+/// What a caller that AWS has authenticated may do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum IamPolicy {
+    /// The same as a caller without credentials.
+    Ignored,
+    /// Everything. It has no principal, so no ACL, lock-out or quota applies.
+    Unrestricted,
+    /// What its ACLs allow, or everything if it is one of these administrators.
+    Principal(IamAdmins),
+}
+
 /// A text that is not a list of ARNs of IAM callers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidArn {

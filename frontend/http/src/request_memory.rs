@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::access::{CACHE_TTL, Caller};
+use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::fetch::memory::FetchMemory;
 use http_body::Body as _;
 use http_body_util::BodyExt;
@@ -67,7 +67,7 @@ pub(crate) fn outdated_caller() -> Option<Caller> {
         current
             .caller
             .as_ref()
-            .filter(|(_, time)| time.elapsed() >= CACHE_TTL)
+            .filter(|(caller, time)| caller.needs_recheck(time.elapsed()))
             .map(|(caller, _)| caller.clone())
     };
     CURRENT.try_with(outdated).ok().flatten()

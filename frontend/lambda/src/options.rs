@@ -127,7 +127,7 @@ impl Options {
         }
         if matches!(self.role, Role::Monitor | Role::Glue) {
             // These roles receive no requests. They read the cluster through the HTTP API.
-            self.frontend.access = Some(AccessRule::OpenToTheNetwork);
+            self.frontend.serves_only_itself = true;
         }
         let mebibytes = variable("AWS_LAMBDA_FUNCTION_MEMORY_SIZE").and_then(|text| text.parse::<u64>().ok());
         self.frontend.fit_function(mebibytes.map(|mebibytes| mebibytes.saturating_mul(1 << 20)));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use carnax_frontend_base::access::Access;
 use carnax_frontend_base::access::identity::Providers;
-use carnax_frontend_base::config::{AccessRule, Settings, TokenRequirement};
+use carnax_frontend_base::config::{Settings, TokenRequirement};
 use carnax_frontend_base::metadata_client::feed::CommitFeed;
 use carnax_frontend_base::metadata_client::schemas::Schemas;
 use carnax_frontend_base::metadata_client::topics::Topics;
@@ -50,7 +50,7 @@ pub(super) fn access(
     Ok(Access::new(
         requirement,
         providers,
-        settings.iam_admins.clone().filter(|_| settings.access == Some(AccessRule::Iam)),
+        settings.iam_policy(),
         Arc::clone(client),
         Arc::clone(clock),
         Arc::clone(quotas),

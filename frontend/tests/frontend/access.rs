@@ -49,8 +49,6 @@ impl<'a> Tokens<'a> {
     pub async fn new(frontend: &'a Frontend) -> Self {
         let response = create(frontend, None, request(vec![Grant::admin()])).await;
         assert_eq!(response.status, StatusCode::CREATED, "{response:?}");
-        // The frontend notices after this time that it must authenticate requests.
-        frontend.clock.advance(Duration::from_secs(60));
         Self { frontend, admin: token_in(&response) }
     }
 

@@ -479,4 +479,5 @@ fn token_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(query(inner, |state, request| Ok(answer::find_rights(state, request))))
         .unary(query(inner, answer::list_tokens))
         .unary(handler(inner, Inner::find_token))
+        .unary(handler(inner, Inner::request_backup))
 }

@@ -11,7 +11,7 @@ use carnax_core::id::{ClusterId, LogIndex};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::State;
-use carnax_metadata_state::restore::copy::{detach, history, restart_table};
+use carnax_metadata_state::restore::copy::{adopt_access, detach, history, restart_table};
 use carnax_object_store::ObjectStore;
 use carnax_rpc::standby::BucketRole;
 use serde::{Deserialize, Serialize};
@@ -160,7 +160,7 @@ pub(super) async fn newest_backup(
     Err(RestoreError::NoBackup)
 }
 
-/// The state at a time, and the latest one that can be read.
+/// The state at a time, and the latest one that can be read. Both have the latest access rights.
 async fn load_earlier(
     vault: &Vault,
     until: Timestamp,
@@ -174,6 +174,7 @@ async fn load_earlier(
             .push(format!("later offsets are estimated, because the end of the backup is unusable: {error}"));
         loaded.clone()
     });
+    adopt_access(&mut loaded.state, &newest.state);
     Ok((loaded, newest))
 }
 

@@ -241,6 +241,7 @@ impl fmt::Display for Restored {
                 self.aborted_records
             )?;
         }
+        self.write_access(f)?;
         self.write_skipped(f)?;
         self.write_damage(f)?;
         self.write_dropped(f)?;
@@ -306,6 +307,16 @@ impl Restored {
             let time = Utc(self.last_archived_log_time);
             writeln!(f, "  fenced       this cluster lacks what its successor in {successor} acknowledged after {time:.3}")
         })
+    }
+
+    fn write_access(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lost = match self.promotion {
+            Some(Promoted { planned: true, .. }) => return Ok(()),
+            Some(Promoted { moment, .. }) => format!("all after {:.3}", Utc(moment)),
+            None if self.damaged.is_empty() => "those that were reported as not in the backup".to_owned(),
+            None => "all after the last readable entry".to_owned(),
+        };
+        writeln!(f, "  access       repeat revocations and other changes of access: {lost}")
     }
 
     fn write_tail(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

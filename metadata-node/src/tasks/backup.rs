@@ -234,7 +234,8 @@ impl Backup {
         let now = Instant::now();
         let is_urgent = || {
             let view = self.handle.raft().state();
-            answer::is_archive_urgent(&view.state, self.handle.log_time())
+            self.handle.is_backup_requested()
+                || answer::is_archive_urgent(&view.state, self.handle.log_time())
         };
         let is_due = is_large || self.next_write <= now || self.retry_at <= now && is_urgent();
         is_due.then_some(progress)

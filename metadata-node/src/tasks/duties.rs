@@ -197,7 +197,7 @@ impl Duties {
             tracing::warn!(
                 token = %token.id(),
                 "configured administrator token ignored: it was revoked or replaced, has expired, or the cluster already had an \
-                 administrator; from feature level 13 on, a new secret takes effect"
+                 administrator; restart with another secret, which takes effect"
             );
         }
         Ok(())

@@ -225,6 +225,17 @@ impl Tokens {
         Ok(())
     }
 
+    /// Takes everything except the logins from a later state, with no time after `now`.
+    pub(crate) fn adopt(&mut self, later: &Self, now: Timestamp) {
+        let backdated = |(id, token): (&TokenId, &Token)| {
+            let created = token.created.min(now);
+            let last_used = token.last_used.map(|used| used.min(now));
+            (id.clone(), Token { created, last_used, ..token.clone() })
+        };
+        let by_id = later.by_id.iter().map(backdated).collect();
+        *self = Self { by_id, logins: self.logins.clone(), ..later.clone() };
+    }
+
     pub(crate) fn last_configured(&self) -> Option<TokenHash> {
         self.configured.last().map(|(_, hash)| *hash)
     }

@@ -53,6 +53,12 @@ reasons! {
     LoginExpired = "login_expired", Unauthenticated;
     /// The grants or ACLs of the caller do not allow the operation.
     MissingPermission = "missing_permission", Forbidden;
+    /// A request without credentials comes from a web page of another origin.
+    OriginNotAllowed = "origin_not_allowed", Forbidden;
+    /// A request without credentials names a host that the server does not know.
+    HostNotAllowed = "host_not_allowed", Forbidden;
+    /// The server would not enforce the token, user, ACL or lock-out that the request changes.
+    AccessNotEnforced = "access_not_enforced", Forbidden;
     /// A token lacks a permission to connect a topic to the dead-letter topic of its queue.
     DeadLetterPermission = "dead_letter_permission", Forbidden,
         "forbidden: topic {topic}, expected {expected}; name the topic in `carnax queue alter`, with a token that may \

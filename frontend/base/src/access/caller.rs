@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::access::{Grant, TokenId};
 use carnax_core::error_code::ErrorCode;
@@ -18,6 +19,7 @@ use carnax_rpc::user::{self, LOGIN_GROUPS_MAX, ScramCredential};
 use super::claimed::{claimed_by, take_claimed};
 use super::credentials::Credentials;
 use super::evidence::Evidence;
+use super::token_cache::CACHE_TTL;
 use super::unauthenticated;
 use crate::audit::{Event, Witness};
 use crate::iam::{self, IamCaller};
@@ -184,6 +186,13 @@ impl Caller {
 
     pub fn is_anonymous(&self) -> bool {
         matches!(self.identity, Identity::Anonymous)
+    }
+
+    /// Whether a request must be authenticated again before it continues, this long after it was admitted.
+    ///
+    /// An anonymous one always must, because the creation of the first token waits only for the cache, not for requests.
+    pub fn needs_recheck(&self, elapsed: Duration) -> bool {
+        self.is_anonymous() || elapsed >= CACHE_TTL
     }
 
     /// `None` if the caller is anonymous.

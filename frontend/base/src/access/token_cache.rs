@@ -53,6 +53,8 @@ pub(super) struct CachedToken {
     pub(super) revision: u64,
     /// Whether this result comes from a new query, not from the cache.
     is_new: bool,
+    /// The time since the query was sent.
+    age: Duration,
     scram_keys: LazyScramKeys,
 }
 
@@ -162,6 +164,21 @@ impl TokenCache {
                 entry.offline(answered).ok_or(problem)
             }
         }
+    }
+
+    /// Whether the cluster has no token. This is wrong for at most [`CACHE_TTL`], even in an outage.
+    ///
+    /// # Errors
+    /// No metadata node answered, and there is no valid entry.
+    pub(super) async fn is_empty(&self) -> Result<bool, Problem> {
+        let cached = self.get(None).await?;
+        if cached.count == 0 && !cached.is_new && cached.age >= CACHE_TTL {
+            return Err(Problem::new(
+                ErrorCode::NoQuorum,
+                "no metadata node answered the lookup of access tokens",
+            ));
+        }
+        Ok(cached.count == 0)
     }
 
     /// The keys of a token that exists; `None` if it was created without them.
@@ -291,6 +308,7 @@ impl Answer {
             log_time: self.log_time.saturating_add(age),
             revision: self.revision,
             is_new,
+            age,
             scram_keys: Arc::clone(&self.scram_keys),
         }
     }

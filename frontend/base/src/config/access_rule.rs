@@ -7,9 +7,9 @@ use clap::ValueEnum;
 pub enum AccessRule {
     /// All requests require a token.
     Tokens,
-    /// No request requires a token; allowed only on loopback addresses.
+    /// All requests require a token once the cluster has one; allowed only on loopback addresses.
     Open,
-    /// No request requires a token: every client that can reach the frontend has full access.
+    /// Every client has full access until the cluster has a token; in Lambda, callers that AWS IAM has authenticated keep it.
     OpenToTheNetwork,
     /// Only in Lambda: all requests require a token, or a caller that AWS IAM has authenticated.
     Iam,
@@ -21,5 +21,6 @@ pub enum TokenRequirement {
     Always,
     /// If the cluster has at least one token.
     IfAnyExist,
+    /// For a frontend that gets requests only from its own process.
     Never,
 }

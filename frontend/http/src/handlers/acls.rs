@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use carnax_core::access::Grant;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::access::Standing;
+use carnax_frontend_base::access::{Caller, Standing};
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{
     self, Acl, AclFilter, CLUSTER_NAME, ChangeAcls, Decision, Operation, Pattern, Permission, Resource,
@@ -17,6 +17,7 @@ use http::{HeaderMap, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::tokens::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -119,13 +120,14 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn change(
     State(services): State<Arc<Services>>,
+    caller: Caller,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Failure> {
+) -> Result<(BackupHeader, StatusCode), Failure> {
     let ChangeAclsRequest { add, remove } = read_document(&services, body, &headers).await?;
     let [add, remove] = [add, remove].map(|acls| acls.into_iter().map(Acl::from).collect());
-    services.access.change_acls(ChangeAcls { add, remove }).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let backup = services.access.change_acls(&caller, ChangeAcls { add, remove }).await?;
+    Ok((backup_header(backup), StatusCode::NO_CONTENT))
 }
 
 /// Returns the ACL or grant that allows or denies an operation.

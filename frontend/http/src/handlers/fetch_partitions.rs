@@ -12,7 +12,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{FetchPartition, FetchPartitionsRequest, content_type};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::access::{CACHE_TTL, Caller};
+use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use carnax_frontend_base::metadata_client::topics::WantedTopic;
 use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
@@ -111,7 +111,7 @@ pub(crate) async fn fetch(
         .fetch_partitions(requests, size, wait, services.fetch.feed.mark(), Box::pin(std::future::pending()))
         .await?;
     // The token may have been revoked during a long poll.
-    if started.elapsed() >= CACHE_TTL {
+    if caller.needs_recheck(started.elapsed()) {
         check_access(&services.access.reauthenticate_after_poll(&caller).await?, &request.partitions)?;
     }
     let writer = fetched.writer(encoding, &services.fetch, max_records).await?;

@@ -15,6 +15,7 @@ use carnax_core::name::TopicPattern;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_frontend_base::access::Caller;
 use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::inspect::{Occasion, check_schema_ids, left_behind};
 use carnax_frontend_mirror::{Changes, Groups};
@@ -142,10 +143,14 @@ pub(crate) async fn put(
     State(services): State<Arc<Services>>,
     State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
+    caller: Caller,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<MirrorResponse>, Failure> {
     let request: PutMirrorRequest = read_document(&services, body, &headers).await?;
+    if request.acls {
+        services.access.check_enforced(&caller)?;
+    }
     let mut options = request.checked(&name)?;
     services.client.check_level(level::MIRRORS, "a mirror").await?;
     let known = mirrors.list().await?.mirrors;

@@ -1,19 +1,24 @@
 //! Suspends or ends event streams whose caller may have lost the permission.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Error;
 use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::access::CACHE_TTL;
+use carnax_frontend_base::access::{CACHE_TTL, Caller};
 use carnax_frontend_log::fetch::follow::{heartbeat, problem_event};
+use carnax_frontend_services::Services;
 use futures::{Stream, StreamExt};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 /// How long a check counts. The next one is late if the client has stopped reading for a while.
 const VERIFIED_TIME: Duration = CACHE_TTL.saturating_add(Duration::from_secs(1));
+const RECHECK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Passes on the chunks of a stream as long as `checks` reports that its caller has the permission.
 ///
@@ -62,11 +67,37 @@ pub(crate) fn while_permitted(
     }
 }
 
+/// Holds back each chunk for an anonymous caller until it is admitted again, because the periodic checks can come after the
+/// creation of the first token has returned.
+pub(crate) fn while_open(
+    chunks: impl Stream<Item = Result<Bytes, Error>> + Send,
+    services: Arc<Services>,
+    caller: Caller,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send {
+    async_stream::stream! {
+        for await chunk in chunks {
+            while reauthenticate(&services, &caller).await.is_err() {
+                tokio::time::sleep(RECHECK_PAUSE).await;
+            }
+            yield chunk;
+        }
+    }
+}
+
+/// Authenticates the caller of a stream again.
+///
+/// This needs its own task: a stream is not polled while its client does not read, and other requests wait for the same lookup.
+pub(crate) async fn reauthenticate(services: &Arc<Services>, caller: &Caller) -> Result<Caller, Problem> {
+    let services = Arc::clone(services);
+    let caller = caller.clone();
+    let task = tokio::spawn(async move { services.access.reauthenticate(&caller).await });
+    AbortOnDropHandle::new(task).await.map_err(|error| Problem::new(ErrorCode::Internal, error))?
+}
+
 #[cfg(test)]
 mod tests {
     use std::pin::Pin;
 
-    use carnax_core::error_code::ErrorCode;
     use futures::FutureExt;
     use futures::channel::mpsc;
 

@@ -1,5 +1,6 @@
 //! `/v1/tokens`: access tokens.
 
+pub(crate) mod backup;
 pub(crate) mod disabled;
 pub(crate) mod users;
 
@@ -29,6 +30,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use serde::Deserialize;
 
+use self::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -60,8 +62,9 @@ pub(crate) async fn list(
 
 /// Creates an access token.
 ///
-/// The secret is returned only in this response. The first token must grant `admin` on the cluster. If the response is
-/// lost, the token may exist: list the tokens and revoke it.
+/// The secret is returned only in this response. The first token must grant `admin` on the cluster. Its response takes
+/// four seconds, after which no frontend accepts requests without credentials. If the response is lost, the token may exist:
+/// list the tokens and revoke it.
 #[utoipa::path(
     post, path = "/v1/tokens", operation_id = "create_token", tag = "access", request_body = CreateTokenRequest,
     responses((status = 201, description = "The token with its secret", body = CreatedTokenResponse))
@@ -90,10 +93,11 @@ pub(crate) async fn create(
         only_without_admin: false,
         keys: Some(ScramKeys::of(&token)),
     };
-    let description = services.change(&caller, change, services.client.create_token(command)).await?;
+    let create = Box::pin(services.access.create_token(&caller, command));
+    let (description, backup) = services.change(&caller, change, create).await?;
     let created = CreatedTokenResponse { token: token.reveal(), description };
     let never_stored = [(CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    Ok((StatusCode::CREATED, never_stored, Json(created)).into_response())
+    Ok((StatusCode::CREATED, never_stored, backup_header(backup), Json(created)).into_response())
 }
 
 /// Changes an access token.
@@ -107,9 +111,11 @@ pub(crate) async fn create(
 pub(crate) async fn alter(
     State(services): State<Arc<Services>>,
     Path(token): Path<String>,
+    caller: Caller,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<TokenDescription>, Failure> {
+) -> Result<(BackupHeader, Json<TokenDescription>), Failure> {
+    services.access.check_enforced(&caller)?;
     let id = token_id(&token)?;
     let request: AlterTokenRequest = read_document(&services, body, &headers).await?;
     let valid = match request.expires_in_ms {
@@ -119,12 +125,14 @@ pub(crate) async fn alter(
     };
     let AlterTokenRequest { description, grants, quotas, .. } = request;
     let command = AlterToken { id, description, grants, valid, quotas };
-    Ok(Json(services.client.idempotent_command(command).await?))
+    let altered = services.client.idempotent_command(command).await?;
+    Ok((backup_header(services.access.wait_for_backup().await), Json(altered)))
 }
 
 /// Revokes an access token.
 ///
-/// All frontends reject it within ten seconds.
+/// All frontends reject it within ten seconds. A restore keeps the revocation, unless the response has the header
+/// `Carnax-Backup: pending`.
 #[utoipa::path(
     delete, path = "/v1/tokens/{token}", operation_id = "revoke_token", tag = "access", params(("token" = String, Path, description = "Token id")),
     responses((status = 200, description = "The revoked token", body = RevokedTokenResponse))
@@ -132,10 +140,15 @@ pub(crate) async fn alter(
 pub(crate) async fn revoke(
     State(services): State<Arc<Services>>,
     Path(token): Path<String>,
-) -> Result<Json<RevokedTokenResponse>, Failure> {
+    caller: Caller,
+) -> Result<(BackupHeader, Json<RevokedTokenResponse>), Failure> {
+    services.access.check_enforced(&caller)?;
     let id = token_id(&token)?;
     let revoked = services.client.command(RevokeToken { id }).await?;
-    Ok(Json(RevokedTokenResponse { id: revoked.id }))
+    Ok((
+        backup_header(services.access.wait_for_backup().await),
+        Json(RevokedTokenResponse { id: revoked.id }),
+    ))
 }
 
 /// Parses a token id. A whole token is rejected, because its secret would appear in the logs of proxies.

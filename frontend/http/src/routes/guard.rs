@@ -12,7 +12,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::admission::RequestPermit;
-use carnax_frontend_base::access::{Access, CACHE_TTL, Caller, Presented, SignedRead};
+use carnax_frontend_base::access::{CACHE_TTL, Caller, Presented, SignedRead};
 use carnax_frontend_base::audit::Origin;
 use carnax_frontend_base::health::Status;
 use carnax_frontend_base::health::requests::Timing;
@@ -34,10 +34,10 @@ use crate::api::ApiState;
 use crate::handlers::cluster;
 use crate::handlers::deduplication::ArrivalTime;
 use crate::handlers::key_query::KeyQuery;
-use crate::handlers::stream_permission::while_permitted;
+use crate::handlers::stream_permission::{reauthenticate, while_open, while_permitted};
 use crate::plan::{self, Mode};
 use crate::problem::{self, Failure};
-use crate::{confluent, dry_run, iceberg, parameters, request_memory};
+use crate::{confluent, cors, dry_run, iceberg, parameters, request_memory};
 
 /// The routes that explain an outage of the metadata nodes, and therefore answer during one.
 const DIAGNOSIS_PATHS: [&str; 2] = ["/metrics", "/v1/cluster"];
@@ -92,7 +92,7 @@ async fn guard(
     services: &Arc<Services>,
     Rules { permission, mut action, dry_runs, .. }: Rules,
     path: Option<Path>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
     let path = path.ok_or_else(|| Problem::new(ErrorCode::Malformed, "path is not valid UTF-8"))?;
@@ -104,20 +104,17 @@ async fn guard(
     }
     let arrived = ArrivalTime(services.accept.context.log_time());
     let permit = services.requests.acquire()?;
-    let caller = admit(
-        services,
-        actions::origin(services, &request),
-        request.uri(),
-        Presented::of(&request),
-        permission,
-        &path,
-    )
-    .await?;
+    let origin = actions::origin(services, &request);
+    let presented = Presented::of(&request);
+    let (head, body) = request.into_parts();
+    let caller = admit(services, origin, &head, presented, permission, &path).await?;
+    let mut request = Request::from_parts(head, body);
     // Handlers do not need the secret; without it, they cannot log it.
     request.headers_mut().remove(AUTHORIZATION);
     request.extensions_mut().insert(caller.clone());
     request.extensions_mut().insert(arrived);
-    let is_read = request.method().is_safe();
+    // A diagnosis must also succeed while the caller cannot be checked again.
+    let may_wait = request.method().is_safe() && !DIAGNOSIS_PATHS.contains(&request.uri().path());
     let started = Instant::now();
     request_memory::keep_caller(caller.clone(), started);
     if dry_runs != DryRuns::Refused {
@@ -137,7 +134,8 @@ async fn guard(
         None => next.run(request).await,
     };
     // The token may have been revoked during a long poll. Errors contain no records and need no second check.
-    if is_read && started.elapsed() >= CACHE_TTL && response.extensions().get::<Problem>().is_none() {
+    if may_wait && caller.needs_recheck(started.elapsed()) && response.extensions().get::<Problem>().is_none()
+    {
         check(&services.access.reauthenticate_after_poll(&caller).await?, permission, &path)?;
     }
     if !is_stream(&response) {
@@ -176,7 +174,7 @@ impl Path {
 async fn admit(
     services @ Services { access, health, .. }: &Services,
     origin: Origin,
-    uri: &Uri,
+    request @ Parts { uri, .. }: &Parts,
     presented: Presented,
     permission: Permission,
     path: &Path,
@@ -194,6 +192,9 @@ async fn admit(
         None if iceberg::is_catalog(uri) => access.authenticate_leniently(presented).await,
         None => access.authenticate(presented).await,
     };
+    if authenticated.as_ref().is_ok_and(|caller| caller.is_anonymous() && caller.iam().is_none()) {
+        cors::check_anonymous(&services.settings, request)?;
+    }
     let caller = match authenticated {
         // Monitoring must not make an idle cluster write.
         Ok(caller) if is_diagnosis && check(&caller, permission, path).is_ok() => caller,
@@ -231,15 +232,6 @@ fn check(caller: &Caller, permission: Permission, path: &Path) -> Result<(), Pro
     }
 }
 
-async fn still_allowed(
-    access: &Access,
-    caller: &Caller,
-    permission: Permission,
-    path: &Path,
-) -> Result<(), Problem> {
-    check(&access.reauthenticate(caller).await?, permission, path)
-}
-
 fn is_stream(response: &Response) -> bool {
     let kind = response.headers().get(CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(content_type::EVENT_STREAM.as_bytes()))
@@ -258,13 +250,19 @@ fn keep_checking(
     let (parts, body) = response.into_parts();
     let shutdown = services.draining.clone();
     let health = services.health.clone();
+    let chunks = if caller.is_anonymous() {
+        while_open(body.into_data_stream(), Arc::clone(&services), caller.clone()).boxed()
+    } else {
+        body.into_data_stream().boxed()
+    };
     let checks = futures::stream::unfold((services, caller, path, permit), move |stream| async move {
         tokio::time::sleep(CACHE_TTL).await;
         let (services, caller, path, _) = &stream;
-        let checked = still_allowed(&services.access, caller, permission, path).await;
+        let checked =
+            reauthenticate(services, caller).await.and_then(|caller| check(&caller, permission, path));
         Some((checked, stream))
     });
-    let chunks = while_permitted(body.into_data_stream(), checks, shutdown);
+    let chunks = while_permitted(chunks, checks, shutdown);
     let chunks = chunks.take_until(async move { health.when(Status::cut_off).await });
     Response::from_parts(parts, Body::from_stream(chunks))
 }

@@ -105,7 +105,11 @@ async fn change(server: &KafkaServer, caller: &Caller, command: ChangeAcls) -> R
         return Ok(());
     }
     let change = Change::new("acl.change", "cluster").with(&command);
-    server.services.change(caller, change, server.services.access.change_acls(command)).await
+    server
+        .services
+        .change(caller, change, server.services.access.change_acls(caller, command))
+        .await
+        .map(drop)
 }
 
 fn check_admin(server: &KafkaServer, caller: &Caller, api: &'static str) -> Result<(), Refusal> {

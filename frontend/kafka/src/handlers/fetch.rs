@@ -19,7 +19,7 @@ mod slot;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use carnax_frontend_base::access::{CACHE_TTL, Caller};
+use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::fetch::Fetched;
 use carnax_frontend_log::fetch::memory::MemoryPermit;
 use carnax_kafka::KafkaError;
@@ -114,7 +114,7 @@ async fn read(
         };
         (slot, partition)
     }));
-    if reader.arrived.elapsed() >= CACHE_TTL {
+    if caller.needs_recheck(reader.arrived.elapsed()) {
         partitions.extend(revoked(server, caller, assignment).await);
     }
     Outcome { partitions, memory, throttle_time_ms: throttle_time_ms(server, caller, assignment) }

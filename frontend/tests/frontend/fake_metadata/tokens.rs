@@ -1,11 +1,22 @@
-//! Tokens as earlier releases created them.
+//! Tokens as earlier releases created them, and the backup for which changes of access wait.
 
 use carnax_core::access::{Grant, Token};
+use carnax_core::id::LogIndex;
+use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_metadata_state::Command;
 use carnax_rpc::CreateToken;
+use carnax_rpc::backup::{BackupRequested, RequestBackup};
 
-use super::FakeMetadata;
+use super::{FakeMetadata, Inner};
+
+impl Inner {
+    /// The fake node has no backup.
+    pub(super) fn request_backup(&self, _: &RequestBackup) -> Result<BackupRequested, Problem> {
+        self.check_quorum()?;
+        Ok(BackupRequested { requested: LogIndex(0), archived: LogIndex(0) })
+    }
+}
 
 impl FakeMetadata {
     pub fn create_token_without_scram(&self, token: &Token) {

@@ -34,6 +34,16 @@ pub fn restart_table(state: &mut State, topic: TopicId) {
     table.schedule = TableSchedule::default();
 }
 
+/// Gives an earlier state the tokens, users, ACLs and lock-outs of the newest one, so that no revoked access returns.
+pub fn adopt_access(state: &mut State, newest: &State) {
+    let earlier = state.tokens.clone();
+    state.tokens.adopt(&newest.tokens, state.log_time);
+
+    for (id, _) in earlier.iter().filter(|(id, _)| !state.tokens.contains(id)) {
+        state.usage.token_revoked(id);
+    }
+}
+
 /// How often the leader writes a heartbeat for a standby; none if it does not.
 pub fn heartbeat_period(state: &State) -> Option<Duration> {
     Some(state.settings.typed.backup_heartbeat).filter(|period| !period.is_zero())

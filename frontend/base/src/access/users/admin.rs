@@ -4,15 +4,15 @@ use carnax_core::access::{Token, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::acl::{
-    self, ALL_USERS, ChangeAcls, DISABLED_REASON_BYTES_MAX, FindRights, GROUP_PREFIX, Permissions,
-    REQUEST_ACLS_MAX, SetDisabled, USER_PREFIX,
+    self, ALL_USERS, ChangeAcls, DISABLED_REASON_BYTES_MAX, FindRights, GROUP_PREFIX, Permission,
+    Permissions, REQUEST_ACLS_MAX, SetDisabled, USER_PREFIX,
 };
 use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserChange, UserRefusal};
 use carnax_rpc::{FindToken, level};
 use futures::future::BoxFuture;
 
-use crate::access::Access;
 use crate::access::caller::Caller;
+use crate::access::{Access, BackupState};
 use crate::iam;
 use crate::metadata_client::CommandError;
 
@@ -27,56 +27,84 @@ pub struct Standing {
     pub disabled: Option<String>,
 }
 
+/// The outcome of a change of users.
+#[derive(Debug)]
+pub struct ChangedUsers {
+    /// One for each change, in their order.
+    pub refusals: Vec<Option<UserRefusal>>,
+    pub backup: BackupState,
+}
+
 impl Access {
     /// # Errors
-    /// `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
-    pub fn change_acls(&self, command: ChangeAcls) -> BoxFuture<'_, Result<(), Problem>> {
+    /// `forbidden` if it would not be enforced, `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
+    pub fn change_acls<'a>(
+        &'a self,
+        caller: &'a Caller,
+        command: ChangeAcls,
+    ) -> BoxFuture<'a, Result<BackupState, Problem>> {
         Box::pin(async move {
+            self.check_enforced(caller)?;
             check_count("ACLs", command.add.len() + command.remove.len(), REQUEST_ACLS_MAX)?;
             let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
             checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
             command.add.iter().try_for_each(|acl| check_iam_name(&acl.principal))?;
+            let mut denies = command.add.iter().filter(|acl| acl.permission == Permission::Deny);
+            denies.try_for_each(|acl| self.check_restrictable(&acl.principal))?;
             self.client.check_level(level::ACLS, "an ACL").await?;
+
             let changed = self.client.idempotent_command(command).await.map_err(refusal)?;
             self.rights.note_change(changed.revision);
-            Ok(())
+            Ok(self.wait_for_backup().await)
         })
     }
 
     /// # Errors
-    /// `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
-    pub fn alter_users(
-        &self,
+    /// `forbidden` if it would not be enforced, `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
+    pub fn alter_users<'a>(
+        &'a self,
+        caller: &'a Caller,
         command: AlterUsers,
-    ) -> BoxFuture<'_, Result<Vec<Option<UserRefusal>>, Problem>> {
+    ) -> BoxFuture<'a, Result<ChangedUsers, Problem>> {
         Box::pin(async move {
+            self.check_enforced(caller)?;
             check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
-            command.changes.iter().try_for_each(|(principal, change)| check_change(principal, change))?;
+            command
+                .changes
+                .iter()
+                .try_for_each(|(principal, change)| self.check_change(principal, change))?;
             self.client.check_level(level::ACLS, "a user").await?;
+
             let altered = self.client.command(command).await.map_err(refusal)?;
             self.rights.note_change(altered.revision);
-            Ok(altered.refusals)
+            Ok(ChangedUsers { refusals: altered.refusals, backup: self.wait_for_backup().await })
         })
     }
 
     /// Disables a principal, or without a reason, enables it.
     ///
     /// # Errors
-    /// `invalid_value`, `conflict` for the last administrator, `feature_level_too_low`, and those of a command.
+    /// `forbidden` if it would not be enforced, `invalid_value`, `conflict` for the last administrator,
+    /// `feature_level_too_low`, and those of a command.
     pub async fn set_disabled(
         &self,
         caller: &Caller,
         principal: &str,
         reason: Option<String>,
-    ) -> Result<(), Problem> {
+    ) -> Result<BackupState, Problem> {
+        self.check_enforced(caller)?;
         check_disabled(principal, reason.as_deref())?;
+        if reason.is_some() {
+            self.check_restrictable(principal)?;
+        }
         self.client.check_level(level::DISABLED_PRINCIPALS, "a disabled principal").await?;
+
         let names = caller.principal().into_iter().flat_map(|own| own.groups.iter().chain([&own.name]));
         let command =
             SetDisabled { principal: principal.to_owned(), reason, caller: names.cloned().collect() };
         let changed = self.client.idempotent_command(command).await.map_err(refusal)?;
         self.rights.note_change(changed.revision);
-        Ok(())
+        Ok(self.wait_for_backup().await)
     }
 
     /// # Errors
@@ -94,17 +122,20 @@ impl Access {
         grants.extend(self.configured_grant(principal));
         Ok(Standing { permissions: Permissions { grants, rules }, groups, disabled })
     }
-}
 
-/// Deletions are always allowed.
-fn check_change(principal: &str, change: &UserChange) -> Result<(), Problem> {
-    match change {
-        UserChange::SetCredential(_) if iam::is_reserved(principal) => Err(Problem::new(
-            ErrorCode::InvalidValue,
-            format!("invalid user for a password: {principal:.300} is reserved for an IAM caller"),
-        )),
-        UserChange::SetQuotas(quotas) if !quotas.is_unlimited() => check_iam_name(principal),
-        _ => Ok(()),
+    /// Deletions are always allowed.
+    fn check_change(&self, principal: &str, change: &UserChange) -> Result<(), Problem> {
+        match change {
+            UserChange::SetCredential(_) if iam::is_reserved(principal) => Err(Problem::new(
+                ErrorCode::InvalidValue,
+                format!("invalid user for a password: {principal:.300} is reserved for an IAM caller"),
+            )),
+            UserChange::SetQuotas(quotas) if !quotas.is_unlimited() => {
+                check_iam_name(principal)?;
+                self.check_restrictable(principal)
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use carnax_core::json_record::StoredRecord;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::access::{CACHE_TTL, Caller};
+use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::cpu_bound::Budget;
 use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use carnax_frontend_log::fetch::record_writer::RecordWriter;
@@ -109,7 +109,7 @@ pub(crate) async fn receive(
     drop(parsed);
     let received = services.queues.receive(options, Box::pin(std::future::pending())).await?;
     // The token may have been revoked during a long poll.
-    if services.clock.monotonic().saturating_sub(started) >= CACHE_TTL {
+    if caller.needs_recheck(services.clock.monotonic().saturating_sub(started)) {
         check_access(&services.access.reauthenticate_after_poll(&caller).await?, &received)?;
     }
     let writer = RecordWriter::new(encoding, &services.fetch, |budget, used| {

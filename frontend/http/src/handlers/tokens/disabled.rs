@@ -13,6 +13,7 @@ use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::problem::Failure;
 
@@ -71,10 +72,10 @@ pub(crate) async fn disable(
     caller: Caller,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Failure> {
+) -> Result<(BackupHeader, StatusCode), Failure> {
     let DisableRequest { reason } = read_document(&services, body, &headers).await?;
-    services.access.set_disabled(&caller, &principal, Some(reason)).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let backup = services.access.set_disabled(&caller, &principal, Some(reason)).await?;
+    Ok((backup_header(backup), StatusCode::NO_CONTENT))
 }
 
 /// Lets a principal log in again, with the credentials and permissions that it has.
@@ -87,7 +88,7 @@ pub(crate) async fn enable(
     State(services): State<Arc<Services>>,
     Path(principal): Path<String>,
     caller: Caller,
-) -> Result<StatusCode, Failure> {
-    services.access.set_disabled(&caller, &principal, None).await?;
-    Ok(StatusCode::NO_CONTENT)
+) -> Result<(BackupHeader, StatusCode), Failure> {
+    let backup = services.access.set_disabled(&caller, &principal, None).await?;
+    Ok((backup_header(backup), StatusCode::NO_CONTENT))
 }

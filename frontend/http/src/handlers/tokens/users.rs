@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use carnax_core::usage::Traffic;
+use carnax_frontend_base::access::{Caller, ChangedUsers};
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::USER_PREFIX;
 use carnax_rpc::user::{
@@ -17,6 +18,7 @@ use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -98,9 +100,10 @@ pub(crate) async fn list(State(services): State<Arc<Services>>) -> Result<Json<U
 pub(crate) async fn alter(
     State(services): State<Arc<Services>>,
     Path(user): Path<String>,
+    caller: Caller,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Failure> {
+) -> Result<(BackupHeader, StatusCode), Failure> {
     let AlterUserRequest { password, quotas } = read_document(&services, body, &headers).await?;
     let mut changes = Vec::from_iter(quotas.map(UserChange::SetQuotas));
     if let Some(password) = password {
@@ -121,7 +124,7 @@ pub(crate) async fn alter(
         };
         changes.extend(Mechanism::ALL.map(derive).map(UserChange::SetCredential));
     }
-    store(&services, &user, changes).await
+    store(&services, &caller, &user, changes).await
 }
 
 /// Deletes the password and the quotas of a user, if it has any. Its ACLs stay.
@@ -133,17 +136,24 @@ pub(crate) async fn alter(
 pub(crate) async fn delete(
     State(services): State<Arc<Services>>,
     Path(user): Path<String>,
-) -> Result<StatusCode, Failure> {
+    caller: Caller,
+) -> Result<(BackupHeader, StatusCode), Failure> {
     let mut changes = Vec::from(Mechanism::ALL.map(UserChange::DeleteCredential));
     changes.push(UserChange::SetQuotas(Quotas::default()));
-    store(&services, &user, changes).await
+    store(&services, &caller, &user, changes).await
 }
 
-async fn store(services: &Services, user: &str, changes: Vec<UserChange>) -> Result<StatusCode, Failure> {
+async fn store(
+    services: &Services,
+    caller: &Caller,
+    user: &str,
+    changes: Vec<UserChange>,
+) -> Result<(BackupHeader, StatusCode), Failure> {
     let changes = changes.into_iter().map(|change| (format!("{USER_PREFIX}{user}"), change)).collect();
-    let refusals = services.access.alter_users(AlterUsers { changes }).await?;
+    let ChangedUsers { refusals, backup } =
+        services.access.alter_users(caller, AlterUsers { changes }).await?;
     match refusals.into_iter().flatten().find(|refusal| *refusal != UserRefusal::NoCredential) {
         Some(refusal) => Err(parameters::invalid(&refusal.to_string()).into()),
-        None => Ok(StatusCode::NO_CONTENT),
+        None => Ok((backup_header(backup), StatusCode::NO_CONTENT)),
     }
 }

@@ -74,8 +74,6 @@ async fn store(
     command: AlterUsers,
 ) -> Result<Vec<Option<UserRefusal>>, Problem> {
     let services = &server.services;
-    // An open Kafka port must not give out passwords for an HTTP API that is closed.
-    services.access.reauthenticate(caller).await?;
     caller.check(Operation::Admin, Resource::Cluster)?;
     let resource = match &command.changes[..] {
         [] => return Ok(Vec::new()),
@@ -88,7 +86,7 @@ async fn store(
     let values: BTreeMap<_, _> =
         command.changes.iter().map(|(principal, change)| (principal, verb(change))).collect();
     let change = Change::new("user.alter", resource).with(values);
-    services.change(caller, change, services.access.alter_users(command)).await
+    Ok(services.change(caller, change, services.access.alter_users(caller, command)).await?.refusals)
 }
 
 async fn credentials(

@@ -9,7 +9,7 @@ use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::record::set_leader_epoch;
-use carnax_frontend_base::access::{CACHE_TTL, Caller};
+use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::health::requests::intended_wait;
 use carnax_frontend_log::fetch::memory::MemoryPermit;
 use carnax_frontend_log::queue::read::DeliveredRange;
@@ -199,7 +199,7 @@ impl Fetch<'_> {
 
     /// The permissions may have been revoked during a long poll. The next request then gets the error.
     async fn is_still_allowed(&self) -> bool {
-        self.started.elapsed() < CACHE_TTL
+        !self.caller.needs_recheck(self.started.elapsed())
             || self.server.authenticate_again(Some(self.caller)).await.is_ok_and(|caller| {
                 caller.may(Operation::Read, Resource::Group(self.member.queue.as_str()))
                     && self.topics.are_readable(&caller)
