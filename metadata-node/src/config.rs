@@ -8,6 +8,7 @@ use carnax_core::access::{InvalidToken, Token};
 use carnax_metadata_raft::{LOG_ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::ObjectStoreUrl;
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::memory_limit;
 use carnax_platform::tls::ClusterTlsSettings;
 use clap::Args;
@@ -89,6 +90,10 @@ pub struct Settings {
     #[arg(long, env = "CARNAX_HTTP_TLS")]
     pub http_tls: bool,
 
+    /// The host names of the HTTP port.
+    #[command(flatten)]
+    pub hosts: AllowedHosts,
+
     /// The settings of the backup in the bucket.
     #[command(flatten)]
     pub backup: BackupSettings,
@@ -167,6 +172,7 @@ impl Settings {
             feature_level_max: None,
             skip_entry: Vec::new(),
             http_tls: false,
+            hosts: AllowedHosts::default(),
             backup: BackupSettings::off(),
             tls: ClusterTlsSettings::default(),
             heartbeat: Duration::from_millis(200),

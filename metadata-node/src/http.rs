@@ -1,19 +1,21 @@
 //! The HTTP port for operators and load balancers: liveness, readiness, metrics, and the cluster status of this node.
 //!
-//! It is read-only and works without a quorum.
+//! It is read-only and works without a quorum. It sends no CORS headers, so a browser hides its responses from other origins.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{RawQuery, State};
+use axum::extract::{RawQuery, Request, State};
 use axum::http::StatusCode;
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::problem::{Problem, ProblemDocument};
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::log_repeated;
 use carnax_platform::network::{Connection, Listener};
 use carnax_rpc::NodeRole;
@@ -27,6 +29,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::config::Settings;
 use crate::handle::Handle;
 
 /// Connections beyond this wait to be accepted.
@@ -46,12 +49,34 @@ struct Ready {
     reasons: Vec<String>,
 }
 
-/// Serves until `shutdown`, then closes idle connections and waits for responses in progress.
-pub(crate) async fn serve(listener: Box<dyn Listener>, joined: Joined, shutdown: CancellationToken) {
-    serve_routes(listener, router(joined), shutdown).await;
+/// The routes of a node.
+pub(crate) fn routes(settings: &Settings, joined: Joined) -> Router {
+    let routes = router(joined);
+    if settings.http_tls {
+        return routes;
+    }
+
+    let addresses =
+        [&settings.http_listen, &settings.node_listen].into_iter().chain(&settings.node_advertise);
+    for_known_hosts(routes, settings.hosts.clone(), addresses.cloned().collect())
 }
 
-/// As [`serve`], with other routes.
+/// Refuses a web page that has pointed its own name at this machine. Health probes may use any name.
+pub(crate) fn for_known_hosts(routes: Router, hosts: AllowedHosts, own_addresses: Vec<String>) -> Router {
+    routes.layer(middleware::from_fn(move |request: Request, next: Next| {
+        let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz");
+        let own_addresses: Vec<&str> = own_addresses.iter().map(String::as_str).collect();
+        let checked = hosts.check(request.uri(), request.headers(), &own_addresses);
+        async move {
+            match checked {
+                Err(refusal) if !is_probe => problem(&refusal),
+                _ => next.run(request).await,
+            }
+        }
+    }))
+}
+
+/// Serves until `shutdown`, then closes idle connections and waits for responses in progress.
 pub(crate) async fn serve_routes(
     mut listener: Box<dyn Listener>,
     routes: Router,
@@ -199,7 +224,7 @@ mod tests {
         let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_address().unwrap();
         let shutdown = CancellationToken::new();
-        let serving = tokio::spawn(serve(listener, Joined::default(), shutdown.clone()));
+        let serving = tokio::spawn(serve_routes(listener, router(Joined::default()), shutdown.clone()));
         for opening in [
             "",
             "PRI * HT",
@@ -214,6 +239,36 @@ mod tests {
             let answered = response.starts_with(b"HTTP/1.1 200");
             assert_eq!(answered, opening.ends_with("\r\n\r\n"), "{opening:?}");
         }
+        shutdown.cancel();
+        serving.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_probes_are_answered_under_an_unknown_host() {
+        let mut settings = Settings::local("unused".into(), "memory://unused".parse().unwrap());
+        settings.node_advertise = Some("node.example.com:7001".to_owned());
+        settings.hosts.allowed_hosts.push("alias.example.com".to_owned());
+        let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_address().unwrap();
+        let shutdown = CancellationToken::new();
+        let serving =
+            tokio::spawn(serve_routes(listener, routes(&settings, Joined::default()), shutdown.clone()));
+
+        for (path, host, is_refused) in [
+            ("/v1/cluster", "page.example.com", true),
+            ("/metrics", "page.example.com", true),
+            ("/readyz", "page.example.com", false),
+            ("/metrics", "node.example.com:7101", false),
+            ("/metrics", "alias.example.com", false),
+        ] {
+            let mut peer = TcpStream::connect(address).await.unwrap();
+            let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+            peer.write_all(request.as_bytes()).await.unwrap();
+            let mut response = String::new();
+            peer.read_to_string(&mut response).await.unwrap();
+            assert_eq!(response.contains("--allowed-hosts"), is_refused, "{path} of {host}: {response}");
+        }
+
         shutdown.cancel();
         serving.await.unwrap();
     }

@@ -140,7 +140,8 @@ async fn run_until(
     let joined = Joined::default();
     let tasks = TaskTracker::new();
     let stop_http = CancellationToken::new();
-    tasks.spawn(http::serve(http_listener, Arc::clone(&joined), stop_http.clone()));
+    let routes = http::routes(&settings, Arc::clone(&joined));
+    tasks.spawn(http::serve_routes(http_listener, routes, stop_http.clone()));
     tasks.spawn(tls.clone().reload(stop_http.clone().cancelled_owned()));
 
     let started = tokio::select! {

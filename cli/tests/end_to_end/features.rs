@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use carnax_metadata_node::Disk;
 use carnax_metadata_node::standby::{self, FollowSettings, PromoteSettings, Standby};
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{Network, TcpNetwork};
@@ -167,8 +168,12 @@ fn a_promoted_standby_has_all_records_and_the_old_cluster_accepts_no_more() {
 
     let (followed, primary) = (standby.clone(), east.bucket());
     let follower = Machine::start(async move {
-        let settings =
-            FollowSettings { interval: Duration::from_millis(200), discard_tail: false, report: false };
+        let settings = FollowSettings {
+            interval: Duration::from_millis(200),
+            discard_tail: false,
+            report: false,
+            hosts: AllowedHosts::default(),
+        };
         let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
         standby::follow(&settings, &followed, &primary, listener, CancellationToken::new()).await.unwrap();
     });

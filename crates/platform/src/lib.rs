@@ -7,6 +7,7 @@
 //! This crate has no knowledge of the messages that it transfers; their types are defined by the callers.
 
 pub mod arguments;
+pub mod browser;
 pub mod cache;
 pub mod clock;
 pub mod der;

@@ -8,6 +8,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_frontend::{Deadline, Peer, ResponseLimit};
+use carnax_platform::browser::VerifiedHost;
 use futures::StreamExt;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
@@ -143,6 +144,8 @@ fn for_router(mut request: Request, deadline: Instant) -> http::Request<Body> {
         stage.and_then(|stage| raw_path.strip_prefix('/')?.strip_prefix(stage.as_str()).map(str::to_owned));
     let path = path.filter(|path| path.starts_with('/')).unwrap_or(raw_path);
     let peer = request.request_context_ref().and_then(peer_of);
+    // Of the services that invoke a function, only a load balancer accepts plain HTTP.
+    let is_https = !matches!(request.request_context_ref(), Some(RequestContext::Alb(_)));
     let (mut parts, body) = request.into_parts();
     let query =
         parts.uri.query().map_or(String::new(), |query| format!("?{}", iam::without_signature(query)));
@@ -152,6 +155,9 @@ fn for_router(mut request: Request, deadline: Instant) -> http::Request<Body> {
     parts.extensions.insert(Deadline(deadline));
     if let Some(peer) = peer {
         parts.extensions.insert(peer);
+    }
+    if is_https {
+        parts.extensions.insert(VerifiedHost);
     }
     http::Request::from_parts(parts, Body::from(body.to_vec()))
 }

@@ -102,7 +102,8 @@ async fn the_http_port_supports_tls_with_clients_that_prefer_http2() {
     let listener = tls.listener(TcpNetwork.listen("127.0.0.1:0").await.unwrap());
     let address = listener.local_address().unwrap();
     let stop = CancellationToken::new();
-    let serving = tokio::spawn(http::serve(listener, Joined::default(), stop.clone()));
+    let routes = http::routes(&settings, Joined::default());
+    let serving = tokio::spawn(http::serve_routes(listener, routes, stop.clone()));
     let mut config = ClientConfig::clone(&client(&ca, None));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let stream = TcpStream::connect(address).await.unwrap();

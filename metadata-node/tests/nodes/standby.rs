@@ -15,6 +15,7 @@ use carnax_metadata_node::standby::{
     self, Bucket, FollowPlan, FollowSettings, PromoteSettings, Standby, StandbyError, Status,
 };
 use carnax_object_store::{GetRange, ObjectStore};
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_rpc::AlterSettings;
 use carnax_test_support::{TestClock, finish, wait_until};
@@ -96,7 +97,8 @@ impl Link {
         let Self { primary, standby } = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let listener = network().listen("127.0.0.1:0").await.unwrap();
-            let settings = FollowSettings { interval: INTERVAL, discard_tail, report };
+            let settings =
+                FollowSettings { interval: INTERVAL, discard_tail, report, hosts: AllowedHosts::default() };
             Box::pin(standby::follow(&settings, &standby, &primary, listener, CancellationToken::new())).await
         }))
     }
@@ -133,7 +135,12 @@ impl Link {
     }
 
     async fn plan_following(&self, discard_tail: bool) -> Result<FollowPlan, StandbyError> {
-        let settings = FollowSettings { interval: INTERVAL, discard_tail, report: false };
+        let settings = FollowSettings {
+            interval: INTERVAL,
+            discard_tail,
+            report: false,
+            hosts: AllowedHosts::default(),
+        };
         Box::pin(standby::plan_following(&settings, &self.standby, &self.primary)).await
     }
 }

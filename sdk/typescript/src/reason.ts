@@ -2,6 +2,8 @@
 export const REASONS = [
   'login_expired',
   'missing_permission',
+  'origin_not_allowed',
+  'host_not_allowed',
   'dead_letter_permission',
   'topic_read_only',
   'audit_log_protected',

@@ -46,7 +46,7 @@ pub fn load_balancer(method: &str, path: &str, query: &[(&str, &str)]) -> Value 
     json!({
         "requestContext": {"elb": {"targetGroupArn": "arn:aws:elasticloadbalancing:us-east-1:1:targetgroup/x/1"}},
         "httpMethod": method, "path": path, "queryStringParameters": query,
-        "headers": {"host": "lb.example"}, "body": "", "isBase64Encoded": false,
+        "headers": {"host": "lb-1.us-east-1.elb.amazonaws.com"}, "body": "", "isBase64Encoded": false,
     })
 }
 

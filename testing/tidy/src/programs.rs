@@ -21,8 +21,15 @@ const SHARED_SETTINGS: [&str; 7] = [
     "s3-path-style",
 ];
 /// Further options of servers that commands have too.
-const SERVER_OPTIONS: [&str; 6] =
-    ["access", "cors-origins", "https-cert", "https-key", "kafka-advertise", "mirror-sources"];
+const SERVER_OPTIONS: [&str; 7] = [
+    "access",
+    "allowed-hosts",
+    "cors-origins",
+    "https-cert",
+    "https-key",
+    "kafka-advertise",
+    "mirror-sources",
+];
 /// The end of a purpose that the option `--yes` of the command repeats.
 const CONFIRMATION: &str = "; asks for confirmation on a terminal";
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
-use http::header::{HOST, ORIGIN};
+use carnax_core::problem::{Problem, Reason};
+use carnax_platform::browser;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName};
@@ -22,20 +22,16 @@ const FOR_BROWSER: [&str; 3] = ["access-control-", "set-cookie", "timing-allow-o
 
 /// Refuses the requests that a web page can cause. Other programs on this machine pass.
 pub(super) fn check_caller(request: &Parts) -> Result<(), Problem> {
-    // A site can point its own name at this machine. Its requests then have the same origin, but that name as their host.
-    let host = request.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    // The proxy has no names but those of this machine, and is no forward proxy.
+    let host = browser::hosts(&request.uri, &request.headers).next().unwrap_or_default();
     if !is_loopback(host) || request.uri.authority().is_some() {
         let detail = "request for another host refused: expected localhost or a loopback address";
-        return Err(Problem::new(ErrorCode::Forbidden, detail));
+        return Err(Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::HostNotAllowed));
     }
 
-    // Links and images have no `Origin`. Another port of this machine counts as `same-site`, and is refused too.
-    let own_origin = format!("http://{host}");
-    let has_other_origin = has_other_value(&request.headers, ORIGIN.as_str(), &[&own_origin]);
-    let has_other_site = has_other_value(&request.headers, "sec-fetch-site", &["same-origin", "none"]);
-    if has_other_origin || has_other_site {
-        let detail = format!("request from another site refused: enter {own_origin} in the address bar");
-        return Err(Problem::new(ErrorCode::Forbidden, detail));
+    if browser::is_from_other_origin(&request.uri, &request.headers) {
+        let detail = format!("request from another site refused: enter http://{host} in the address bar");
+        return Err(Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::OriginNotAllowed));
     }
 
     Ok(())
@@ -55,10 +51,6 @@ fn is_loopback(host_and_port: &str) -> bool {
     let host = authority.host();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
-}
-
-fn has_other_value(headers: &HeaderMap, name: &str, allowed: &[&str]) -> bool {
-    headers.get_all(name).iter().any(|value| !allowed.contains(&value.to_str().unwrap_or_default()))
 }
 
 fn remove(headers: &mut HeaderMap, patterns: &[&str]) {

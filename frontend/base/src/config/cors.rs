@@ -1,5 +1,6 @@
 //! Web pages that may use the API from a browser.
 
+use carnax_platform::browser::AllowedHosts;
 use clap::Args;
 
 /// Settings for web pages of other origins.
@@ -11,6 +12,9 @@ pub struct CorsSettings {
     /// all data.
     #[arg(long, env = "CARNAX_CORS_ORIGINS", value_name = "ORIGIN,…", value_delimiter = ',', value_parser = parse_origin)]
     pub cors_origins: Vec<String>,
+    /// The host names for requests without credentials.
+    #[command(flatten)]
+    pub hosts: AllowedHosts,
 }
 
 /// Parses `*` or an origin, and writes it as browsers do.

@@ -38,6 +38,7 @@ pub async fn follow(
     let (published, document) = watch::channel(None);
     let stop = shutdown.child_token();
     let routes = port::routes(route.metrics.clone(), document, standby.clock.clone());
+    let routes = http::for_known_hosts(routes, settings.hosts.clone(), Vec::new());
     let following = async {
         let ended = stop.run_until_cancelled(Box::pin(run(&route, settings, &published))).await;
         stop.cancel();

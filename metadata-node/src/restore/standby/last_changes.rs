@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use carnax_metadata_state::Fence;
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::log_repeated;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -129,7 +130,12 @@ pub(super) async fn check_primary(
 }
 
 fn follower(route: &Route, lease: Lease) -> Box<Follower> {
-    let settings = FollowSettings { interval: INTERVAL, discard_tail: false, report: false };
+    let settings = FollowSettings {
+        interval: INTERVAL,
+        discard_tail: false,
+        report: false,
+        hosts: AllowedHosts::default(),
+    };
     Box::new(Follower::new(route.clone(), settings, lease))
 }
 

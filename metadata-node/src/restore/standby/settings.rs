@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::quantity;
 use clap::Args;
 
@@ -27,6 +28,10 @@ pub struct FollowSettings {
     /// cluster/standby-report.json in the primary's bucket.
     #[arg(long, env = "CARNAX_STANDBY_REPORT")]
     pub report: bool,
+
+    /// The host names of the HTTP port.
+    #[command(flatten)]
+    pub hosts: AllowedHosts,
 }
 
 impl FollowSettings {

@@ -8,6 +8,8 @@ class Reason(StrEnum):
 
     LOGIN_EXPIRED = "login_expired"
     MISSING_PERMISSION = "missing_permission"
+    ORIGIN_NOT_ALLOWED = "origin_not_allowed"
+    HOST_NOT_ALLOWED = "host_not_allowed"
     DEAD_LETTER_PERMISSION = "dead_letter_permission"
     TOPIC_READ_ONLY = "topic_read_only"
     AUDIT_LOG_PROTECTED = "audit_log_protected"

@@ -11,6 +11,7 @@ use carnax_metadata_node::{
     restore_with,
 };
 use carnax_object_store::FaultRates;
+use carnax_platform::browser::AllowedHosts;
 use carnax_platform::network::Network;
 use tokio_util::sync::CancellationToken;
 
@@ -127,7 +128,12 @@ impl Operators {
         let address = format!("0.0.0.0:{}", FIRST_FOLLOWER_PORT + self.followers.get());
         let listener = SimulatedNetwork.listen(&address).await?;
 
-        let settings = FollowSettings { interval: FOLLOW_INTERVAL, discard_tail, report: false };
+        let settings = FollowSettings {
+            interval: FOLLOW_INTERVAL,
+            discard_tail,
+            report: false,
+            hosts: AllowedHosts::default(),
+        };
         let (own, primary) = self.buckets(&Terminal::default());
         let follower = tokio::task::spawn_local(async move {
             Box::pin(standby::follow(&settings, &own, &primary, listener, CancellationToken::new())).await
