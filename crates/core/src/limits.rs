@@ -106,7 +106,7 @@ pub const COMMIT_DEADLINE: Duration = Duration::from_secs(15 * 60);
 /// How far record timestamps can be ahead of the append in new topics (`message.timestamp.after.max.ms`, as in Kafka
 /// 4).
 pub const TIMESTAMP_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
-/// How long records with old timestamps are kept after their append, unless `retention.ms` is shorter.
+/// How long records are kept after the end of a transaction that has delayed them, unless `retention.ms` is shorter.
 pub const RETENTION_AFTER_APPEND: Duration = Duration::from_secs(5 * 60);
 /// Bytes of a text in a topic configuration.
 pub const TOPIC_CONFIG_TEXT_BYTES_MAX: usize = 256;

@@ -178,4 +178,13 @@ impl FeatureLevel {
     pub(crate) const DAMAGED_SWEEPS: Self = Self::V0_7;
     /// A reset also forgets the deaths in a removed topic that it adds again.
     pub(crate) const RESET_FORGETS_RESUMED_DEATHS: Self = Self::V0_7;
+
+    /// A token can have the grant `alter` on groups.
+    pub(crate) const ALTER_ON_GROUPS: Self = Self::V0_8;
+    /// Nodes refuse callers that prove neither a certificate nor the server key.
+    pub const SERVER_KEY: Self = Self::V0_8;
+    /// An erasure of keys also covers the dead letters and error texts of their jobs.
+    pub(crate) const ERASURE_OF_LETTERS: Self = Self::V0_8;
+    /// Retention counts from the append of a record, whatever its timestamp.
+    pub(crate) const AGE_FROM_APPEND: Self = Self::V0_8;
 }

@@ -22,7 +22,7 @@ use crate::maintenance::table::Tables;
 /// The times from which retention counts for the records of a slice or page.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Age {
-    /// The time of the newest record.
+    /// When the last record was appended. Below level 17, the timestamp of the newest record.
     latest: Timestamp,
     /// When the last record was appended, or released by the end of a transaction.
     readable: Timestamp,
@@ -37,19 +37,15 @@ impl Age {
         level: FeatureLevel,
     ) -> Option<Self> {
         let appended = slice.append_time(segments)?;
-        Some(Self {
-            latest: slice.latest(appended, level),
-            readable: readable(partition, slice.end(), appended),
-            level,
-        })
+        let latest =
+            if level >= FeatureLevel::AGE_FROM_APPEND { appended } else { slice.latest(appended, level) };
+        Some(Self { latest, readable: readable(partition, slice.end(), appended), level })
     }
 
     fn of_page(partition: &Partition, page: &Page, level: FeatureLevel) -> Self {
-        Self {
-            latest: page.latest(level),
-            readable: readable(partition, page.end, page.append_time()),
-            level,
-        }
+        let appended = page.append_time();
+        let latest = if level >= FeatureLevel::AGE_FROM_APPEND { appended } else { page.latest(level) };
+        Self { latest, readable: readable(partition, page.end, appended), level }
     }
 
     /// That of the first page or slice that ends after an offset.
@@ -151,8 +147,7 @@ pub(crate) fn log_start(
     (start > partition.log_start).then_some(start)
 }
 
-/// How long records stay after they have become readable, even if they arrived with old timestamps or waited for a
-/// transaction.
+/// How long records stay after they have become readable, even if they have waited for a transaction.
 pub(crate) fn stay(retention: Duration) -> Duration {
     retention.min(limits::RETENTION_AFTER_APPEND)
 }

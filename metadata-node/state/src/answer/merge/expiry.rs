@@ -55,17 +55,25 @@ fn first_held(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Offset {
     lasting.map(|(from, _)| from).filter(has_expired).min().unwrap_or(Offset::MAX)
 }
 
-/// About the first offset that has not expired at a time. The tree of slices can be searched only by timestamp.
+/// The first offset that has not expired at a time, by bisection: records expire in the order of their appends.
 fn first_unexpired(state: &State, partition: &Partition, retention: Duration, time: Timestamp) -> Offset {
-    let oldest = time.saturating_sub(retention);
-    if partition.pages.first_reaching(oldest).is_some() {
+    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let has_expired = |offset: u64| {
+        let age = Age::at(partition, Offset(offset), &state.segments, level);
+        age.is_none_or(|age| age.expiry(retention) < time)
+    };
+    if !has_expired(partition.log_start.0) {
         return Offset::ZERO;
     }
-    if let Some(first) = partition.slices.first_reaching(oldest) {
-        return first.base;
+
+    let mut candidates = partition.log_start.0..partition.end.0;
+    while !candidates.is_empty() {
+        let middle = candidates.start.midpoint(candidates.end);
+        if has_expired(middle) {
+            candidates.start = middle + 1;
+        } else {
+            candidates.end = middle;
+        }
     }
-    // Records with old timestamps or none expire by the time of their append.
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
-    let age = partition.slices.last().and_then(|last| Age::of_slice(partition, last, &state.segments, level));
-    if age.is_some_and(|age| age.expiry(retention) >= time) { Offset::ZERO } else { partition.end }
+    Offset(candidates.start)
 }

@@ -162,7 +162,23 @@ fn a_search_by_time_starts_at_a_slice_with_an_unset_timestamp_that_was_appended_
 }
 
 #[test]
-fn records_with_old_timestamps_stay_for_five_minutes_unless_the_retention_is_shorter() {
+fn a_record_stays_for_the_retention_after_its_append_whatever_its_timestamp() {
+    for timestamp in [0, START - 30 * DAY, START - DAY, START, START + 400 * DAY, UNSET] {
+        for is_paged in [false, true] {
+            let mut log = Log::new(17, &[]);
+            log.append(&[timestamp]);
+            if is_paged {
+                log.merge(0, timestamp);
+                log.page_out(0);
+            }
+            assert_eq!(log.start_after(7 * DAY), 0, "timestamp {timestamp}");
+            assert_eq!(log.start_after(7 * DAY + 1), 1, "timestamp {timestamp}");
+        }
+    }
+}
+
+#[test]
+fn below_level_17_records_with_old_timestamps_stay_for_five_minutes_at_most() {
     for (retention, kept) in [("604800000", 5 * MINUTE), ("60000", MINUTE), ("0", 0)] {
         for is_paged in [false, true] {
             let mut log = Log::new(12, &[("retention.ms", retention)]);

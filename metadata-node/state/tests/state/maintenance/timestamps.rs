@@ -102,8 +102,7 @@ impl Log {
         *number += 1;
         cluster.apply_unchecked(commit(*session, *number, vec![segment])).unwrap();
 
-        let expiry = (now - delay.unwrap_or(0).max(0) + RETENTION).max(now + 5 * MINUTE);
-        self.removals.push(self.removals.last().map_or(expiry, |earlier| expiry.max(*earlier)));
+        self.removals.push(now + RETENTION);
     }
 
     fn check_retention(&mut self) {
@@ -179,12 +178,12 @@ fn late_records_are_merged_like_ordered_ones() {
 }
 
 #[test]
-fn old_records_are_not_kept_by_newer_ones_that_follow_them() {
-    let ages = [6 * DAY, 3 * DAY, 0];
-    let mut log = Log::write(&ages.iter().flat_map(|age| [Some(*age); 32]).collect(), 1_000);
-    assert_eq!(slice_count(&log.writer.cluster), 3);
-    log.writer.cluster.now = START + DAY + 32_000;
-    assert_eq!(retain(&mut log.writer.cluster), 32);
+fn imported_history_is_merged_and_stays_like_the_records_that_follow_it() {
+    let ages = [30 * DAY, 6 * DAY, 3 * DAY, 0];
+    let mut log = Log::write(&ages.iter().flat_map(|age| [Some(*age); 256]).collect(), 1_000);
+    assert_eq!(slice_count(&log.writer.cluster), 1);
+    log.writer.cluster.now = START + RETENTION;
+    assert_eq!(retain(&mut log.writer.cluster), 0);
     log.expire();
 }
 
