@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import gc
+import subprocess
 import sys
 import threading
 import time
@@ -225,3 +226,33 @@ class LifeCycleTest(DevCase):
         with self.assertLogs("carnax"):
             self.queue.work(handle, time_limit=0.1, stop=stop)
         self.assertEqual(cleaned, [True])
+
+
+CRASHING_WORKER = """
+import os, sys, time
+from carnax import Carnax
+
+def handle(message):
+    time.sleep(0.2 if message.value == "crash" else 0.4)
+    if message.value == "crash":
+        os._exit(1)
+
+Carnax(sys.argv[1]).queue(sys.argv[2]).work(handle, concurrency=8, lease=1)
+"""
+
+
+class CrashTest(DevCase):
+    def test_a_job_that_crashes_its_process_dies_alone(self) -> None:
+        self.call("PATCH", f"/queues/{self.name}", {"config": {"deliveries.max": "2"}})
+        self.topic.append([Record(value) for value in [1, 2, 3, "crash", 4, 5, 6, 7]])
+        workers: list[subprocess.Popen[bytes]] = []
+
+        def is_finished() -> bool:
+            if not workers or workers[-1].poll() is not None:
+                workers.append(self.enterContext(subprocess.Popen([sys.executable, "-c", CRASHING_WORKER, self.endpoint, self.name])))
+                self.addCleanup(workers[-1].kill)
+            queue = self.queue.describe()
+            return queue.backlog + queue.leased + queue.waiting == 0 and len(workers) == 3
+
+        wait_for("the end of all jobs", is_finished)
+        self.assertEqual([job.value for job in self.queue.messages("dead")], ["crash"])

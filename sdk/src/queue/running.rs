@@ -29,6 +29,10 @@ impl Running {
         (!self.is_lost).then_some(&self.message.receipt)
     }
 
+    pub(super) fn deliveries(&self) -> u32 {
+        self.message.deliveries
+    }
+
     pub(super) fn cancel(&self) {
         self.task.abort();
     }

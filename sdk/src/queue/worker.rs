@@ -9,6 +9,9 @@
 //! Acknowledgements travel in a receive that starts anyway, so a worker with a backlog needs one request for each job.
 //! Outcomes that could not be sent occupy places again, so an outage does not let them accumulate.
 //!
+//! A final retry occupies all free places. Jobs that a crash has interrupted together reach it together, and the next crash
+//! would make them all dead.
+//!
 //! Design: `docs/dev/design/sdks.md`.
 
 use std::collections::BTreeMap;
@@ -97,7 +100,8 @@ impl Queue {
     /// | loses its lease, and has not settled the message itself | may go to another worker. The handler is cancelled, and a warning is logged |
     ///
     /// The worker leases only messages that it starts at once. With `order=partition` or `order=key`, a message starts
-    /// after the previous one of its partition or key is finished. The settings of the queue are read once, at the start.
+    /// after the previous one of its partition or key is finished. No message starts while a final retry runs. The settings of
+    /// the queue are read once, at the start.
     ///
     /// A message can be handled more than once, and at the same time if its worker cannot reach the cluster for a whole
     /// lease. Results that the handler stores with [`AtomicAppend::ack`](crate::AtomicAppend::ack) exist exactly once.
@@ -170,6 +174,7 @@ impl Queue {
         };
         let lease_ms = config.get(QueueConfig::LEASE_MS).and_then(|millis| millis.parse().ok());
         let lease_ms: u32 = lease_ms.unwrap_or(limits::QUEUE_LEASE_MS_DEFAULT);
+        let deliveries_max = config.get(QueueConfig::DELIVERIES_MAX).and_then(|count| count.parse().ok());
         let is_configured =
             |order: &QueueOrder| config.get(QueueConfig::ORDER).is_some_and(|name| name == order.as_str());
         let order = [QueueOrder::Partition, QueueOrder::Key].into_iter().find(is_configured);
@@ -180,6 +185,7 @@ impl Queue {
             concurrency,
             // A larger lease would contain messages that must wait for its first one.
             receive_max: if order == Some(QueueOrder::Partition) { 1 } else { concurrency },
+            final_retry: deliveries_max.unwrap_or(limits::QUEUE_DELIVERIES_DEFAULT).max(2),
             lease: lease.unwrap_or(Duration::from_millis(lease_ms.into()).max(LEASE_MIN)),
             backoff: retry
                 .map(|retry| Backoff { first: retry.backoff_min, max: retry.backoff_max.min(DELAY_MAX) }),
@@ -223,6 +229,8 @@ struct Worker {
     caller: Caller,
     concurrency: u32,
     receive_max: u32,
+    /// The number of the delivery that is the final retry.
+    final_retry: u32,
     lease: Duration,
     backoff: Option<Backoff>,
     /// Whether the latest receive has found nothing so far, and no settlement has ended since its start.
@@ -308,7 +316,8 @@ impl Worker {
 
     fn free_places(&self, unsent: usize) -> u32 {
         let occupied = u32::try_from(self.running.len() + unsent).unwrap_or(u32::MAX);
-        if self.stopping.is_cancelled() {
+        let runs_final_retry = self.running.values().any(|running| running.deliveries() >= self.final_retry);
+        if self.stopping.is_cancelled() || runs_final_retry {
             0
         } else {
             self.concurrency.saturating_sub(occupied).min(self.receive_max)

@@ -316,3 +316,17 @@ async fn an_append_with_a_lost_response_repeats_its_receipts_and_its_idempotency
     assert_eq!(first.body, second.body);
     assert_eq!(read_envelope_with_ack(first.body).unwrap().1, ["r1", "r2"]);
 }
+
+#[tokio::test]
+async fn a_worker_receives_nothing_while_a_final_retry_runs() {
+    let fixture = Fixture::start("none", &[("final", 5)]).await;
+    let (worker, permits) = fixture.start_worker(8);
+    fixture.wait_until(|state| state.settlements.iter().any(|settle| !settle.renew.is_empty())).await;
+    assert_eq!(fixture.requested(), [8]);
+
+    permits.add_permits(1);
+    fixture.wait_until(|state| state.receives.len() > 1).await;
+    assert_eq!(fixture.state.borrow().acknowledged(), ["final"]);
+    fixture.stop();
+    in_time(worker).await.unwrap().unwrap();
+}

@@ -177,3 +177,20 @@ test('a wrong receipt fails alone, and a missing queue ends its worker', async (
     RangeError,
   );
 });
+
+test('a worker starts no job beside a final retry, which may crash it', async () => {
+  const queue = await filled('final', 8, { 'deliveries.max': 2 });
+  // A crash leaves the first lease of all jobs unsettled.
+  assert.equal((await queue.receive({ max: 8, leaseMs: 1_000 })).length, 8);
+
+  const handlers = { running: 0, most: 0, finished: 0 };
+  const handler = async (): Promise<void> => {
+    handlers.most = Math.max(handlers.most, ++handlers.running);
+    await queue.describe();
+    await queue.describe();
+    handlers.running--;
+    handlers.finished++;
+  };
+  await drain(queue, signal => queue.work(handler, { concurrency: 8, signal }));
+  assert.deepEqual(handlers, { running: 0, most: 1, finished: 8 });
+});

@@ -311,7 +311,14 @@ class AsyncQueue:
             receive_max = 1 if runner.order == "partition" else concurrency
             leases = Leases(transport, self._path)
             worker = Worker(
-                leases, runner, concurrency=concurrency, receive_max=receive_max, lease=lease, until_empty=until_empty, stop_timeout=stop_timeout
+                leases,
+                runner,
+                concurrency=concurrency,
+                receive_max=receive_max,
+                deliveries_max=int(queue["config"]["deliveries.max"]),
+                lease=lease,
+                until_empty=until_empty,
+                stop_timeout=stop_timeout,
             )
             return await worker.run(stop)
 

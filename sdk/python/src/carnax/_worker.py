@@ -4,6 +4,8 @@ At most one receive and one settlement are in flight, so both carry more message
 `concurrency` places until its outcome is sent, and a receive asks only for the free places. Acknowledgements travel in a receive that
 starts anyway, so a worker with a backlog needs one request for each job. Outcomes that could not be sent occupy places again,
 so an outage does not let them accumulate.
+
+A final retry occupies all free places. Jobs that a crash has interrupted together reach it together, and the next crash would make them all dead.
 """
 
 import asyncio
@@ -41,10 +43,21 @@ class Event(Protocol):
 
 class Worker:
     def __init__(
-        self, leases: Leases, handler: HandlerRunner, *, concurrency: int, receive_max: int, lease: float, until_empty: bool, stop_timeout: float
+        self,
+        leases: Leases,
+        handler: HandlerRunner,
+        *,
+        concurrency: int,
+        receive_max: int,
+        deliveries_max: int,
+        lease: float,
+        until_empty: bool,
+        stop_timeout: float,
     ) -> None:
         self._leases, self._handler = leases, handler
         self._concurrency, self._receive_max, self._lease = concurrency, receive_max, lease
+        # The number of the delivery that is the final retry.
+        self._final_retry = max(deliveries_max, 2)
         self._until_empty = until_empty
         self._stop_timeout = stop_timeout
         # Whether the latest receive has found nothing so far, and no settlement has ended since its start.
@@ -134,12 +147,17 @@ class Worker:
                 LOG.warning("%s may be repeated: lease of %g s not renewed for %.1f s; %s", delivery(message), self._lease, seconds, LEASE_ADVICE)
             self._unsent.add(message, error)
 
+    def _free_places(self, unsent: int) -> int:
+        if self._stopped or any(lease.message.deliveries >= self._final_retry for lease in self._running.values()):
+            return 0
+        return min(self._concurrency - len(self._running) - unsent, self._receive_max)
+
     def _next_receive_with_acks(self) -> asyncio.Task[None] | None:
         """A receive that replaces a settlement, if all outcomes are acknowledgements."""
-        if self._stopped or self._must_settle or not 0 < len(self._unsent.ack) == len(self._unsent):
+        if self._must_settle or not 0 < len(self._unsent.ack) == len(self._unsent) or (free := self._free_places(0)) <= 0:
             return None
         receipts, self._unsent = self._unsent.ack, Settlement()
-        return asyncio.create_task(self._receive_with_acks(min(self._concurrency - len(self._running), self._receive_max), receipts))
+        return asyncio.create_task(self._receive_with_acks(free, receipts))
 
     async def _receive_with_acks(self, count: int, receipts: list[str]) -> None:
         """Does not wait for messages, so that a failure shows in time."""
@@ -163,8 +181,8 @@ class Worker:
     def _next_receive(self) -> asyncio.Task[None] | None:
         if self._until_empty and self._seems_empty:
             return None
-        free = min(self._concurrency - len(self._running) - len(self._unsent), self._receive_max)
-        return asyncio.create_task(self._receive(free)) if free > 0 and not self._stopped else None
+        free = self._free_places(len(self._unsent))
+        return asyncio.create_task(self._receive(free)) if free > 0 else None
 
     async def _receive(self, count: int) -> None:
         self._seems_empty = True

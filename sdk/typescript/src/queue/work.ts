@@ -100,7 +100,9 @@ export function work<T>(
   // A larger lease would contain messages that must wait for its first one.
   const receiveMax = config['order'] === 'partition' ? 1 : concurrency;
   const busyKeys = new BusyKeys(config['order']);
-  return new Worker(requests, handler, { ...options, concurrency, leaseMs, receiveMax, busyKeys, invocation }).run();
+  const finalRetry = Math.max(Number(config['deliveries.max']), 2);
+  const settings = { ...options, concurrency, leaseMs, receiveMax, finalRetry, busyKeys, invocation };
+  return new Worker(requests, handler, settings).run();
 }
 
 interface Running<T> extends Lease {
@@ -115,6 +117,8 @@ type Settings<T> = WorkOptions<T> & {
   concurrency: number;
   leaseMs: number;
   receiveMax: number;
+  /** The number of the delivery that is the final retry. */
+  finalRetry: number;
   busyKeys: BusyKeys;
   invocation: Invocation | undefined;
 };
@@ -124,6 +128,9 @@ type Settings<T> = WorkOptions<T> & {
  * place until its outcome is sent, and a receive asks only for the free places. Acknowledgements travel in a receive that starts
  * anyway, so a worker with a backlog needs one request for each job. Outcomes that could not be sent occupy places again, so an
  * outage does not let them accumulate.
+ *
+ * A final retry occupies all free places. Jobs that a crash has interrupted together reach it together, and the next crash would
+ * make them all dead.
  */
 class Worker<T> {
   readonly #requests: QueueRequests<T>;
@@ -211,15 +218,15 @@ class Worker<T> {
   }
 
   async #receiveAll(): Promise<void> {
-    const { concurrency, receiveMax, leaseMs, invocation } = this.#settings;
+    const { leaseMs, invocation } = this.#settings;
     const { signal } = this.#lastReceive;
     const waitMs = invocation ? 0 : Math.min(RECEIVE_WAIT_MS, this.#requests.pollMs);
     while (!this.#isStopping) {
-      if (this.#hasOnlyAcks()) {
+      if (this.#canReceiveWithAcks()) {
         await this.#receiveWithAcks();
         continue;
       }
-      const max = Math.min(receiveMax, concurrency - this.#running.size - this.#outcomes.length);
+      const max = this.#freePlaces(this.#outcomes.length);
       const isDrained = invocation !== undefined && this.#seemsEmpty;
       if (isDrained && this.#running.size + this.#outcomes.length === 0 && !this.#isSettling) break;
       if (isDrained || max <= 0) {
@@ -241,14 +248,21 @@ class Worker<T> {
     this.#notify();
   }
 
-  #hasOnlyAcks(): boolean {
-    return !this.#mustSettle && this.#outcomes.length > 0 && this.#outcomes.every(({ kind }) => kind === 'ack');
+  #freePlaces(unsent: number): number {
+    const { concurrency, receiveMax, finalRetry } = this.#settings;
+    for (const { message } of this.#running.values()) if (message.deliveries >= finalRetry) return 0;
+    return Math.min(receiveMax, concurrency - this.#running.size - unsent);
+  }
+
+  #canReceiveWithAcks(): boolean {
+    const areAcks = this.#outcomes.length > 0 && this.#outcomes.every(({ kind }) => kind === 'ack');
+    return areAcks && !this.#mustSettle && this.#freePlaces(0) > 0;
   }
 
   /** Replaces a settlement. It does not wait for messages, so that a failure shows in time. */
   async #receiveWithAcks(): Promise<void> {
-    const { concurrency, receiveMax, leaseMs } = this.#settings;
-    const max = Math.min(receiveMax, concurrency - this.#running.size);
+    const { leaseMs } = this.#settings;
+    const max = this.#freePlaces(0);
     const outcomes = this.#outcomes.splice(0);
     const ack = outcomes.map(({ receipt }) => receipt);
     const signal = AbortSignal.timeout(Math.ceil(Math.min(this.#attemptMs, LAST_RECEIVE_MS)));
