@@ -1,3 +1,10 @@
+/** What `JSON.stringify` makes of numbers that are not finite, of collections, and of bytes. */
+const TRACE_OF_LOSS = /null|\{\}|\{"0":/;
+/** Integers of up to 15 digits are exact as numbers. */
+const LONG_INTEGER = /[:,[]\s*-?\d{16}|^-?\d{16}/;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const ADVICE = ', which JSON cannot hold: convert it first, such as to text, an array or base64';
+
 /** The bytes of a value, if it consists of bytes. */
 export function bytesOf(value: unknown): Uint8Array | undefined {
   if (value instanceof ArrayBuffer) return new Uint8Array(value);
@@ -5,18 +12,57 @@ export function bytesOf(value: unknown): Uint8Array | undefined {
 }
 
 /**
- * The JSON text of a value.
+ * The JSON text of a value. A `bigint` is written as a number.
  *
- * @throws {TypeError} if there is none, or if the value contains bytes, which would be read as `{"0":72}` or `{}`.
+ * @throws {TypeError} if JSON would lose a part of it: `NaN` would become `null`, which deletes a key, and a `Set` would become `{}`.
  */
 export function jsonText(value: unknown, subject: string): string {
-  const text = JSON.stringify(value) as string | undefined;
-  if (text === undefined) throw new TypeError(`${subject} cannot be written as JSON`);
-  // A replacer is slow, so it only checks values that may have bytes.
-  if (!text.includes('{"0":') && !text.includes('{}')) return text;
-  return JSON.stringify(value, (name, part: unknown) => {
-    if (bytesOf(part))
-      throw new TypeError(`${subject} has bytes in the field "${name}": encode them, such as in base64`);
-    return part;
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(value);
+  } catch {
+    // The checked form accepts a bigint, and repeats any other error.
+    return checkedJsonText(value, subject);
+  }
+  if ((text as string | undefined) === undefined) throw new TypeError(`${subject} cannot be written as JSON`);
+  // A replacer is slow, so it only checks values that show the trace of a loss.
+  return value !== null && TRACE_OF_LOSS.test(text) ? checkedJsonText(value, subject) : text;
+}
+
+/** Parses JSON. An integer that a number would round becomes a `bigint`. */
+export function parseJson(text: string): unknown {
+  const value: unknown = JSON.parse(text);
+  if (!LONG_INTEGER.test(text)) return value;
+
+  // Node.js 20 does not give a reviver the text of a number, so such numbers pass as marked strings.
+  const mark = crypto.randomUUID();
+  const marked = text.replace(STRING_OR_NUMBER, token => (isRoundedInteger(token) ? `"${mark}${token}"` : token));
+  if (marked.length === text.length) return value;
+  return JSON.parse(marked, (_, part: unknown) => {
+    return typeof part === 'string' && part.startsWith(mark) ? BigInt(part.slice(mark.length)) : part;
   });
+}
+
+function isRoundedInteger(token: string): boolean {
+  return /^-?\d{16,}$/.test(token) && String(Number(token)) !== token;
+}
+
+function checkedJsonText(value: unknown, subject: string): string {
+  const mark = crypto.randomUUID();
+  const text = JSON.stringify(value, function (this: Record<string, unknown>, name, part: unknown) {
+    const loss = lossOf(this[name], part);
+    if (loss) throw new TypeError(`${subject} ${name ? `has ${loss} in the field "${name}"` : `is ${loss}`}${ADVICE}`);
+    return typeof part === 'bigint' ? `${mark}${part}` : part;
+  });
+  return text.replace(new RegExp(`"${mark}(-?\\d+)"`, 'g'), '$1');
+}
+
+/** Names a value that JSON cannot hold. `part` is the result of its `toJSON`, if it has that method. */
+function lossOf(original: unknown, part: unknown): string | undefined {
+  if (bytesOf(part)) return 'bytes';
+  if (typeof part === 'number' && !Number.isFinite(part)) return String(part);
+  if (original instanceof Date && part === null) return 'an invalid Date';
+  // These keep their contents outside of their fields.
+  const opaque = [Set, Map, WeakSet, WeakMap, Promise, RegExp, Blob].find(type => part instanceof type);
+  return opaque && `a ${opaque.name}`;
 }

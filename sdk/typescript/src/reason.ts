@@ -4,6 +4,7 @@ export const REASONS = [
   'missing_permission',
   'origin_not_allowed',
   'host_not_allowed',
+  'access_not_enforced',
   'dead_letter_permission',
   'topic_read_only',
   'audit_log_protected',

@@ -58,8 +58,12 @@ export function encodeRecord<T>(record: NewRecord<T>, format: ValueFormat): stri
   const bytes = bytesOf(value);
   if (bytes) return JSON.stringify({ key, value_base64: encodeBase64(bytes), ...others });
   if (format === 'bytes' && value !== null) throw new TypeError('the value of a record is not a Uint8Array');
-  jsonText(value, 'the value of a record');
-  return JSON.stringify({ key, value, ...others });
+  const members = [
+    JSON.stringify({ key }).slice(1, -1),
+    `"value":${jsonText(value, 'the value of a record')}`,
+    JSON.stringify(others).slice(1, -1),
+  ];
+  return `{${members.filter(Boolean).join(',')}}`;
 }
 
 export function millis(time: number | Date | undefined, name: string): number | undefined {

@@ -1,4 +1,5 @@
 import { CarnaxError, errorFromProblem, withSideEffects } from './error.js';
+import { parseJson } from './json.js';
 import { backoffMs } from './retry.js';
 import { type Outgoing, type Sign, Signer } from './signer.js';
 import { sleep, unlessAborted, withTimeout } from './wait.js';
@@ -266,7 +267,7 @@ function readResponse(
   if (redirect) throw redirect;
   let body: unknown;
   try {
-    body = JSON.parse(text);
+    body = parseJson(text);
   } catch {
     body = undefined;
   }

@@ -205,3 +205,29 @@ test('invalid arguments are refused', async () => {
   const secret = new Carnax({ endpoint: server.endpoint, token: 'secret\nsecret' });
   await assert.rejects(secret.topic('fields').create(), /^TypeError: invalid access token$/);
 });
+
+test('a value that JSON would change is refused, and deletes no key', async () => {
+  const topic = carnax.topic('lossy');
+  await topic.create();
+  const lossy = [NaN, Infinity, -Infinity, new Date('never'), new Set([1]), new Map([[1, 2]]), Promise.resolve(1), /a/];
+  for (const value of lossy.flatMap(part => [part, { part }, [[part]]])) {
+    await assert.rejects(topic.append({ key: 'k', value }), /which JSON cannot hold/);
+  }
+
+  const value = { none: null, empty: {}, 0: 'first', text: 'null {}', time: new Date(0) };
+  const { offset } = await topic.append({ key: 'k', value });
+  assert.equal(offset, 0);
+  assert.deepEqual((await topic.read().next()).value?.value, { ...value, time: '1970-01-01T00:00:00.000Z' });
+});
+
+test('an integer that a number would round is read and written as a bigint', async () => {
+  const topic = carnax.topic('integers');
+  await topic.create();
+  const unchanged = { text: 'a\\",9007199254740993', fraction: 0.1234567890123456, large: 2 ** 60, huge: 1e300 };
+  const value = { id: 9007199254740993n, list: [-12345678901234567890123n], ...unchanged };
+  await topic.append({ value });
+  assert.deepEqual((await topic.read().next()).value?.value, value);
+
+  const stored = await fetch(`${server.endpoint}/v1/topics/integers/partitions/0/records?offset=0&encoding=json`);
+  assert.match(await stored.text(), /"id":9007199254740993,/);
+});

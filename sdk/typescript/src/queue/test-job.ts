@@ -1,6 +1,6 @@
 import { TEST_RECEIPT } from '../held.js';
 import { jobId } from '../job-id.js';
-import { bytesOf, jsonText } from '../json.js';
+import { bytesOf, jsonText, parseJson } from '../json.js';
 import { checkNames } from '../options.js';
 import { DELAY_MAX_MS, invalidDelay } from './outcome.js';
 import type { Job } from './work.js';
@@ -27,7 +27,7 @@ export function testJob<T>(value: T | null, fields: Partial<Pick<Job<T>, (typeof
     deliveries: 1,
     signal: new AbortController().signal,
     ...fields,
-    value: (bytesOf(value) ?? JSON.parse(jsonText(value, 'the value of a job'))) as T | null,
+    value: (bytesOf(value) ?? parseJson(jsonText(value, 'the value of a job'))) as T | null,
     receipt: TEST_RECEIPT,
     outcome: { kind: 'ack' },
     reject: reason => {

@@ -57,5 +57,5 @@ export function decodeStreamRecord(record: ApiRecord): StreamRecord {
 
 /** The JSON text of a chunk that was read. Bytes are a string in base64. */
 export function chunkText(chunk: unknown): string {
-  return JSON.stringify(chunk instanceof Uint8Array ? encodeBase64(chunk) : chunk);
+  return jsonText(chunk instanceof Uint8Array ? encodeBase64(chunk) : chunk, 'a chunk');
 }
