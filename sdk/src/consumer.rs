@@ -10,9 +10,9 @@ mod chunk;
 mod decoder;
 mod error;
 mod fetcher;
-mod idle;
 mod reader;
 mod record;
+mod shared_poll;
 mod start;
 
 use std::pin::Pin;

@@ -1,27 +1,24 @@
 //! The memory and the connections that the fetchers of a reader share.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use carnax_core::limits;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::idle::IdlePartitions;
-use crate::client::Client;
+use super::shared_poll::SharedPolls;
 
 /// The size of a fetch if many partitions share the prefetch memory.
 const FETCH_BYTES_MIN: u64 = 64 * 1024;
-/// Each request needs a connection. With the shared polls, these limits stay below the usual 1,024 files of a process.
-const LONG_POLLS_MAX: usize = 512;
+/// Each request needs a connection.
 const SHORT_FETCHES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Budget {
     prefetch_bytes: u64,
     partitions: AtomicUsize,
-    long_polls: Semaphore,
+    long_poll: Semaphore,
     short_fetches: Semaphore,
-    idle: OnceLock<IdlePartitions>,
+    pub(super) shared_polls: SharedPolls,
 }
 
 impl Budget {
@@ -29,9 +26,9 @@ impl Budget {
         Self {
             prefetch_bytes,
             partitions: AtomicUsize::new(0),
-            long_polls: Semaphore::new(LONG_POLLS_MAX),
+            long_poll: Semaphore::new(1),
             short_fetches: Semaphore::new(SHORT_FETCHES_MAX),
-            idle: OnceLock::new(),
+            shared_polls: SharedPolls::default(),
         }
     }
 
@@ -44,20 +41,16 @@ impl Budget {
         (self.prefetch_bytes / (2 * partitions)).clamp(FETCH_BYTES_MIN, limits::FETCH_BYTES_MAX)
     }
 
-    /// Permits a fetch that waits for records. If not all partitions can have one, idle partitions leave them to the others.
-    pub(super) fn long_poll(&self, is_idle: bool) -> Option<SemaphorePermit<'_>> {
-        if is_idle && self.partitions.load(Ordering::Relaxed) > LONG_POLLS_MAX {
+    /// Permits a fetch that waits for records, if the reader has only one partition.
+    pub(super) fn long_poll(&self) -> Option<SemaphorePermit<'_>> {
+        if self.partitions.load(Ordering::Relaxed) > 1 {
             return None;
         }
-        self.long_polls.try_acquire().ok()
+        self.long_poll.try_acquire().ok()
     }
 
     /// Permits a fetch that does not wait for records.
     pub(super) async fn short_fetch(&self) -> SemaphorePermit<'_> {
         self.short_fetches.acquire().await.expect("the semaphore is never closed")
-    }
-
-    pub(super) fn idle_partitions(&self, client: &Client) -> &IdlePartitions {
-        self.idle.get_or_init(|| IdlePartitions::start(client.clone()))
     }
 }

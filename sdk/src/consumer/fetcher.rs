@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::budget::Budget;
 use super::chunk::{Chunk, Source};
 use super::error::ConsumeError;
+use super::shared_poll::Subscription;
 use super::start::{OffsetReset, Start};
 use crate::client::Client;
 use crate::error::RequestError;
@@ -44,12 +45,12 @@ impl Fetcher {
     ) {
         let slots = Arc::new(Semaphore::new(1));
         let mut is_at_end = true;
-        let mut is_idle = false;
+        let mut subscription = None;
         loop {
             let started = Instant::now();
             let source = self.source.clone();
             let requested = position;
-            let result = Box::pin(self.fetch_in_turn(&mut position, is_at_end, is_idle)).await;
+            let result = Box::pin(self.fetch_in_turn(&mut position, is_at_end, &mut subscription)).await;
             is_at_end = result.as_ref().is_ok_and(|response| response.next_offset >= response.high_watermark);
             let mut chunk = match result {
                 Ok(response) => {
@@ -65,8 +66,7 @@ impl Fetcher {
             };
 
             // After an offset reset, the reader needs the new position even without records.
-            is_idle = chunk.is_empty() && chunk.next_offset == requested;
-            if is_idle {
+            if chunk.is_empty() && chunk.next_offset == requested {
                 // Prevents a busy loop if the server does not wait.
                 if started.elapsed() < (self.wait / 2).max(EMPTY_FETCH_TIME_MIN) {
                     tokio::time::sleep(self.client.backoff(2)).await;
@@ -95,15 +95,20 @@ impl Fetcher {
         &mut self,
         position: &mut Offset,
         is_at_end: bool,
-        is_idle: bool,
+        subscription: &mut Option<Subscription>,
     ) -> Result<FetchResponse, RequestError> {
         let budget = Arc::clone(&self.budget);
-        if let Some(_permit) = budget.long_poll(is_idle) {
+        if let Some(_permit) = budget.long_poll() {
+            *subscription = None;
             return self.fetch(position, self.wait).await;
         }
 
         if is_at_end {
-            budget.idle_partitions(&self.client).wait_for_news(self.source.clone(), *position).await;
+            let subscribe =
+                || budget.shared_polls.subscribe(&self.client, self.wait, self.source.clone(), *position);
+            if !subscription.get_or_insert_with(subscribe).wait_for_news(*position).await {
+                *subscription = None;
+            }
         }
         let _permit = budget.short_fetch().await;
         self.fetch(position, Duration::ZERO).await
