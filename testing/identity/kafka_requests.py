@@ -91,7 +91,7 @@ REQUESTS: list[Request | RawRequest] = [
     RawRequest("ShareFetch", 78, 1, "read:group", TEXT * 2 + struct.pack(">6ibb", 5, 0, 1, 1, 1, 1, 1, 1)),
     RawRequest("ShareAcknowledge", 79, 1, "read:group", TEXT * 2 + struct.pack(">ib", 5, 1)),
     RawRequest("DescribeShareGroupOffsets", 90, 0, "describe:group", b"\2" + TEXT + b"\1\0", position=2 + len(TEXT)),
-    RawRequest("AlterShareGroupOffsets", 91, 0, "read:group", TEXT + b"\1"),
+    RawRequest("AlterShareGroupOffsets", 91, 0, "delete:group", TEXT + b"\1"),
     RawRequest("DeleteShareGroupOffsets", 92, 0, "delete:group", TEXT + b"\1"),
     Request("InitProducerId", 4, "write:topic", {"transactional_id": None}),
     Request("InitProducerId", 4, "write:transactional_id", ID),

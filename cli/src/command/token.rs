@@ -117,7 +117,6 @@ impl Token {
                 let created = admin.create_token(&token).await?;
                 out.document(&created, |created| format!("{}\n", created.token))?;
                 message(&format!("created token {}; its secret is not shown again", created.description.id));
-                warn_about_group_grants(&created.description);
             }
             Self::List => {
                 let tokens = admin.tokens().await?;
@@ -135,7 +134,6 @@ impl Token {
                 let token = alter.token.clone();
                 let altered = admin.alter_token(&token, &alter.change()?).await?;
                 out.document(&altered, |token| table(&HEADING, [row(token)]))?;
-                warn_about_group_grants(&altered);
             }
             Self::Explain(explain) => explain.run(&admin, out).await?,
             Self::Revoke { token } => {
@@ -182,17 +180,6 @@ impl From<QuotaOptions> for Quotas {
             fetch_bytes_per_second: options.fetch_bytes_per_second,
             fetch_requests_per_second: options.fetch_requests_per_second,
         }
-    }
-}
-
-/// The operation `group` is what a worker needs, but it also allows far more.
-fn warn_about_group_grants(token: &TokenDescription) {
-    if token.grants.iter().any(|grant| grant.operations.contains(&carnax_core::access::Operation::Group)) {
-        message(&format!(
-            "note: `group` also allows purging, resetting and deleting these groups and queues. To forbid that for a worker, run \
-             `carnax acl add User:{} --deny --operation Delete --resource 'group/*'`",
-            token.id
-        ));
     }
 }
 

@@ -3,16 +3,16 @@
 //! A token has the form `carnax_<id>_<secret>`. The id is public and appears in lists and logs; of the secret, only a
 //! SHA-256 hash is stored. Generated secrets are random enough that a slow hash adds no protection.
 //!
-//! Operations that are not granted are rejected. They follow Kafka's (KIP-11), plus `group` for all group operations:
+//! Operations that are not granted are rejected. They follow Kafka's (KIP-11), plus `group` for the members of groups:
 //!
 //! | operation | on topics | on groups | on the cluster |
 //! |---|---|---|---|
 //! | `read` | fetch; commit a group's offsets | | |
 //! | `write` | append; set fencing tokens | | |
 //! | `create` | create | | |
-//! | `alter` | change, trim, delete; wake-ups | | change settings |
+//! | `alter` | change, trim, delete; wake-ups | change, purge and reset queues; delete | change settings |
 //! | `describe` | list; read configuration and offsets | read members and offsets | status, settings, metrics, usage |
-//! | `group` | | join, commit, reset, delete | |
+//! | `group` | | join, commit; declare queues, receive and settle | |
 //! | `admin` | all operations on all resources, including tokens and nodes | | |
 //!
 //! Every other operation on a resource implies `describe`.
@@ -50,11 +50,11 @@ pub enum Operation {
     Write,
     /// Create topics.
     Create,
-    /// Change, trim and delete topics; change cluster settings.
+    /// Change, trim and delete topics; change, purge, reset and delete queues; delete groups; change cluster settings.
     Alter,
     /// Read the existence and the properties of a resource.
     Describe,
-    /// Join a group, commit and reset its offsets, delete it.
+    /// Join a group and commit its offsets; declare a queue, and receive and settle its messages.
     Group,
     /// All operations on all resources.
     Admin,
@@ -311,7 +311,7 @@ impl FromStr for Grant {
 
 const TOPIC_OPERATIONS: &[Operation] =
     &[Operation::Read, Operation::Write, Operation::Create, Operation::Alter, Operation::Describe];
-const GROUP_OPERATIONS: &[Operation] = &[Operation::Group, Operation::Describe];
+const GROUP_OPERATIONS: &[Operation] = &[Operation::Group, Operation::Alter, Operation::Describe];
 const CLUSTER_OPERATIONS: &[Operation] = &[Operation::Alter, Operation::Describe];
 
 /// The text form of a grant has its own meaning for `*` and `+`.

@@ -123,7 +123,7 @@ described_table! { DESCRIBED, DescribedHandlers:
         audit: Action("queue.reschedule", &["ids", "deliver_at"]);
     post "/v1/queues/{queue}/discard" Group(Read) => queues::single::discard,
         audit: Action("queue.discard", &["ids"]);
-    post "/v1/queues/{queue}/declare" Group(AlterConfigs) => queues::declare,
+    post "/v1/queues/{queue}/declare" Checked => queues::declare,
         audit: Action("queue.declare", &["topics", "start", "config"]);
     post "/v1/queues/{queue}/purge" Group(Delete) => queues::purge,
         audit: Action("queue.purge", &["dry_run"]), dry_run: true;

@@ -140,8 +140,10 @@ pub fn granted_by(operation: Operation, resource_type: ResourceType) -> Option<a
         (Topic, Read) => access::Operation::Read,
         (Topic, Write) => access::Operation::Write,
         (Topic, Create) => access::Operation::Create,
-        (Topic | Cluster, Alter | AlterConfigs) | (Topic, Delete) => access::Operation::Alter,
-        (Group, Read | Delete | AlterConfigs) | (TransactionalId, Write) => access::Operation::Group,
+        (Topic | Cluster, Alter | AlterConfigs) | (Topic | Group, Delete) | (Group, AlterConfigs) => {
+            access::Operation::Alter
+        }
+        (Group, Read) | (TransactionalId, Write) => access::Operation::Group,
         (Cluster, Admin | Create | ClusterAction | IdempotentWrite) => access::Operation::Admin,
         _ => return None,
     })

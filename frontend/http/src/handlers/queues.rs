@@ -120,6 +120,13 @@ pub(crate) async fn declare(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<QueueDetails>), Failure> {
+    // Workers declare their queue at each start.
+    let resource = Resource::Group(&queue);
+    if !caller.may(Operation::AlterConfigs, resource) {
+        caller.check(Operation::Read, resource)?;
+        caller.check_not_denied(Operation::AlterConfigs, resource)?;
+    }
+
     let queue = parameters::group(&queue)?;
     let mut definition =
         put_command(queue.clone(), read_document(&services, body, &headers).await?, &caller)?;

@@ -36,11 +36,17 @@ export class Unreachable extends Error {
 }
 
 let unauthorized = () => {};
+let backupPending = () => {};
 let renewing = null;
 
 /** Registers the function that is called when the server requires a valid token. */
 export function onUnauthorized(listener) {
   unauthorized = listener;
+}
+
+/** Sets what happens when a change of access has taken effect, but is not in the backup yet. */
+export function onBackupPending(listener) {
+  backupPending = listener;
 }
 
 export function token() {
@@ -135,6 +141,7 @@ async function send(method, target, { headers, body, signal, pageSignal }) {
     if (pageSignal?.aborted) throw error;
     throw new Unreachable(error.name === "TimeoutError" ? "the server did not respond in time" : "the server is unreachable");
   }
+  if (response.headers.get("carnax-backup") === "pending") backupPending();
   if (response.ok) return response;
   const document = await response.json().catch(() => ({}));
   const problem = new Problem(response.status, document, response.headers.get("carnax-request-id"));

@@ -5,8 +5,8 @@ import { disabled } from "./access/disabled.js";
 import { explain } from "./access/explain.js";
 import { accessSections, isAboutAccess } from "./access/sections.js";
 import { users } from "./access/users.js";
-import { get, onUnauthorized, signOut, token } from "./api.js";
-import { announce, failure, h } from "./dom.js";
+import { get, onBackupPending, onUnauthorized, signOut, token } from "./api.js";
+import { announce, dialog, failure, h } from "./dom.js";
 import { cluster } from "./cluster.js";
 import { group, groups } from "./groups.js";
 import { jobList } from "./jobs/list.js";
@@ -143,6 +143,9 @@ function askForToken(problem) {
   signInPage({ main, problem, signal: current.signal, done });
 }
 
+onBackupPending(() =>
+  dialog("Not in the backup yet", h("p", null, "The change is in effect, but the backup does not have it yet. After a restore, check that it still applies.")),
+);
 onUnauthorized((problem) => askForToken(token() ? problem : null));
 window.addEventListener("hashchange", (event) => {
   if (new URL(event.newURL).hash !== "#main") show();

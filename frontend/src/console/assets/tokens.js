@@ -10,7 +10,7 @@ const PAGES_MAX = 20;
 // The operations of each kind of resource.
 const OPERATIONS = {
   topics: ["read", "write", "create", "alter", "describe"],
-  groups: ["group", "describe"],
+  groups: ["group", "alter", "describe"],
   cluster: ["describe", "alter"],
   everything: ["admin"],
 };

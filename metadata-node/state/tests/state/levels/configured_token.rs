@@ -21,7 +21,7 @@ fn exists(cluster: &Cluster, token: &Token) -> bool {
 
 /// A promoted state, and the command with which its leader names the token of its site.
 pub(crate) fn golden() -> (Entry, Cluster) {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::of_level(FeatureLevel::V0_7);
     configure(&mut cluster, &token(1)).unwrap();
     restore::change_site(&mut cluster.state);
 

@@ -102,7 +102,8 @@ async fn alter_topics(
     caller: &Caller,
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<AlteredShareTopic>, Refusal> {
-    let queue = check_group(server, caller, Operation::Read, &request.group_id).await?;
+    // Kafka requires only `Read`, with which any worker could skip all jobs.
+    let queue = check_group(server, caller, Operation::Delete, &request.group_id).await?;
     let count: usize = request.topics.iter().map(|(_, partitions)| partitions.len().max(1)).sum();
     if count > limits::QUEUE_REQUEST_PARTITIONS_MAX {
         let max = limits::QUEUE_REQUEST_PARTITIONS_MAX;
