@@ -216,7 +216,7 @@ def check_keys(cluster: Cluster, kills: bool) -> None:
     worker.start()
     wait_for("manifest page", lambda: worker.metric("carnax_frontend_pages_total") >= 2)
     counted = json.loads(cluster.carnax("topic", "erase", "paged", "--key", KEY, "--dry-run", "--output", "json"))
-    assert (counted["records"], counted["rows"], counted["not_reached"][0]) == (40, 40, "dead-letter topic dead"), counted
+    assert (counted["records"], counted["rows"]) == (40, 40) and "dead-letter topic dead" not in counted["not_reached"], counted
     found = wait_for("copies", lambda: secrets(cluster))
     assert all(any(part in place for place, _ in found) for part in ["/segments/", "/archive/", ".parquet", ".wal"]), found
 

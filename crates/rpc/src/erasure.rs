@@ -25,6 +25,8 @@ pub const TOPIC_ERASURES_MAX: usize = 1_000;
 pub const ERASURES_MAX: usize = 10_000;
 /// Erasures in the cluster that keep a count for each key. The oldest one loses them for a new one.
 pub const COUNTED_ERASURES_MAX: usize = 500;
+/// Ranges of offsets in a report.
+pub const ERASURE_RANGES_MAX: usize = 1_000;
 /// Bytes of a text in a report.
 pub const ERASURE_TEXT_BYTES_MAX: usize = 2_048;
 
@@ -101,6 +103,9 @@ pub struct KeyFindings {
     pub undecodable: u64,
     /// Where one of them is, and why.
     pub reason: Option<String>,
+    /// Ranges that cover the counted records, whose error texts queues then forget. From feature level 17 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offsets: Vec<(Offset, Offset)>,
 }
 
 /// Requests the next step of an erasure (linearizable read at the leader).
@@ -120,6 +125,9 @@ pub struct ErasurePlan {
     /// The number of reports so far.
     pub step: u64,
     pub request: EraseKeys,
+    /// In a dead-letter topic: only the letters of this topic are erased.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub letters_of: Option<TopicName>,
     pub task: ErasureTask,
 }
 
@@ -181,7 +189,7 @@ pub struct ListErasures {
 pub struct ErasureList {
     /// Oldest first.
     pub erasures: Vec<ErasureDescription>,
-    /// The dead-letter topics of the queues that now read the topic.
+    /// Below feature level 17: the dead-letter topics of the queues that now read the topic, which erasures do not reach.
     pub dead_letter_topics: Vec<TopicName>,
     /// Whether the cluster began with a restore or a promotion, so that the bucket may have objects that it does not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -229,6 +237,8 @@ pub enum ErasureWait {
     TableSweep,
     Orphans,
     Backup,
+    /// The erasure of the originals of dead letters. From feature level 17 on.
+    Originals,
 }
 
 calls! {

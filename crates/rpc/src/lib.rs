@@ -112,7 +112,7 @@ pub use self::columns::{ColumnsCommitted, CommitColumns, InvalidColumns};
 pub use self::commit::{AppendFound, CommitSegments, FindAppend, SegmentCommit, UnitCommit};
 pub use self::compaction::{CompactionPlan, PlanCompaction};
 pub use self::erasure::{
-    COUNTED_ERASURES_MAX, ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_SEARCHES_MAX,
+    COUNTED_ERASURES_MAX, ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_RANGES_MAX, ERASURE_SEARCHES_MAX,
     ERASURE_TEXT_BYTES_MAX, ERASURES_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureId,
     ErasureList, ErasurePlan, ErasureProgress, ErasureReported, ErasureStage, ErasureTask, ErasureWait,
     GivenKeys, KeyCounts, KeyFindings, ListErasures, PlanErasure, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX,

@@ -5,6 +5,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
+use carnax_core::http::dead_letter_header;
 use carnax_schema::KEY_HEADER;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::DataType;
@@ -49,6 +50,8 @@ pub struct StoredRow {
     pub key: Option<Box<[u8]>>,
     /// The value of the last header that names a schema for the key; empty if it is null.
     pub key_header: Option<Box<[u8]>>,
+    /// For a dead letter: the topic of its original, and those of earlier letters that it is a copy of.
+    pub origins: Vec<Box<[u8]>>,
     /// Whether `_error` is set.
     pub has_error: bool,
     /// The position in its file.
@@ -123,7 +126,7 @@ impl Reader {
                 }
             })?;
         }
-        self.read_key_headers(group, &mut rows)?;
+        self.read_headers(group, &mut rows)?;
         Ok(rows)
     }
 
@@ -148,19 +151,24 @@ impl Reader {
     }
 
     /// The columns of names and values have their cells in the same order.
-    fn read_key_headers(&self, group: usize, rows: &mut [StoredRow]) -> Result<(), Error> {
-        let mut are_wanted = Vec::new();
+    fn read_headers(&self, group: usize, rows: &mut [StoredRow]) -> Result<(), Error> {
+        let mut wanted = Vec::new();
         self.cells(group, Column::HEADER_KEY, &mut |_, _, name| {
-            are_wanted.push(name == Some(Scalar::Bytes(KEY_HEADER.as_bytes())));
+            let is_named = |header: &&str| name == Some(Scalar::Bytes(header.as_bytes()));
+            wanted.push([KEY_HEADER, dead_letter_header::TOPIC].into_iter().find(is_named));
         })?;
-        if !are_wanted.contains(&true) {
+        if wanted.iter().all(Option::is_none) {
             return Ok(());
         }
-        let mut are_wanted = are_wanted.into_iter();
+
+        let mut wanted = wanted.into_iter();
         self.cells(group, Column::HEADER_VALUE, &mut |index, _, value| {
-            if let (Some(true), Some(row)) = (are_wanted.next(), rows.get_mut(index)) {
-                row.key_header =
-                    Some(if let Some(Scalar::Bytes(value)) = value { value.into() } else { Box::default() });
+            let Some((header, row)) = wanted.next().flatten().zip(rows.get_mut(index)) else { return };
+            let value = if let Some(Scalar::Bytes(value)) = value { value.into() } else { Box::default() };
+            if header == KEY_HEADER {
+                row.key_header = Some(value);
+            } else {
+                row.origins.push(value);
             }
         })
     }

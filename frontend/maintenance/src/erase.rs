@@ -15,18 +15,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::http::dead_letter_header;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_core::rewrite::{Keep, Part, for_each_record, in_slice, rewrite};
 use carnax_core::segment::SegmentWriter;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_tables::table::{KeySearch, RowErasure, StoredKey, Tables, Verdict};
 use carnax_rpc::{
-    ERASURE_TEXT_BYTES_MAX, ErasurePlan, ErasureProgress, ErasureTask, JobLease, KeyFindings, MergePart,
-    PlanErasure, ReportErasure, SourceSlice,
+    ERASURE_RANGES_MAX, ERASURE_TEXT_BYTES_MAX, ErasurePlan, ErasureProgress, ErasureTask, JobLease,
+    KeyFindings, MergePart, PlanErasure, ReportErasure, SourceSlice,
 };
 use carnax_schema::KEY_HEADER;
 use tokio::time::Instant;
@@ -62,7 +64,9 @@ pub(super) async fn erase(
                     .await
             }
             ErasureTask::Table { ends, cursor } => {
-                let erasure = RowErasure { request: &plan.request, ends, cursor: cursor.as_deref() };
+                let letters_of = plan.letters_of.as_ref().map(TopicName::as_str);
+                let erasure =
+                    RowErasure { request: &plan.request, letters_of, ends, cursor: cursor.as_deref() };
                 let erasing = erase_rows(&maintenance.tables, erasure, &is_late);
                 Box::pin(erasing).await.map_err(MaintenanceError::Table)
             }
@@ -137,7 +141,8 @@ impl LogStep<'_> {
         let until = part.slices.last().unwrap_or(&first).slice.end_offset;
         let records = verdicts.erased().filter(|(offset, _)| **offset >= self.counted).count() as u64;
         if records > 0 {
-            let findings = findings(partition, verdicts.erased(), self.counted..until);
+            let mut findings = findings(partition, verdicts.erased(), self.counted..until);
+            findings.offsets = verdicts.erased_ranges(self.counted);
             return Ok((ErasureProgress::Found { partition, until, records }, findings));
         }
         // Undecodable keys are counted when the search passes them, so that none is missed if a schema is deleted meanwhile.
@@ -160,6 +165,13 @@ impl LogStep<'_> {
         Ok(searched(if is_replaced { end } else { base }))
     }
 
+    /// Other topics may share a dead-letter topic, and their keys mean something else.
+    fn covers(&self, record: &Record) -> bool {
+        let Some(topic) = &self.plan.letters_of else { return true };
+        let mut origins = record.headers.iter().filter(|header| header.key == dead_letter_header::TOPIC);
+        origins.any(|header| header.value.as_deref() == Some(topic.as_str().as_bytes()))
+    }
+
     /// Shortens the slices to those before a damaged one, and fails if that is the first.
     fn for_each_key(
         &self,
@@ -169,7 +181,9 @@ impl LogStep<'_> {
     ) -> Result<(), String> {
         for (index, SourceSlice { slice, .. }) in slices.iter().enumerate() {
             let visit = |offset: Offset, record: &Record| {
-                if let Some(bytes) = record.key.as_deref().filter(|_| offset < self.end) {
+                if let Some(bytes) =
+                    record.key.as_deref().filter(|_| offset < self.end && self.covers(record))
+                {
                     let header = record.headers.iter().rfind(|header| header.key == KEY_HEADER);
                     let header = header.map(|header| header.value.as_deref().unwrap_or_default());
                     visit(offset, StoredKey { bytes, header });
@@ -192,6 +206,19 @@ impl LogStep<'_> {
 impl Verdicts {
     fn erased(&self) -> impl Iterator<Item = (&Offset, &Verdict)> {
         self.0.iter().filter(|(_, verdict)| matches!(verdict, Verdict::Erased(_)))
+    }
+
+    /// Beyond the limit of ranges, the last one also covers other records.
+    fn erased_ranges(&self, from: Offset) -> Vec<(Offset, Offset)> {
+        let mut ranges: Vec<(Offset, Offset)> = Vec::new();
+        for offset in self.erased().map(|(offset, _)| *offset).filter(|offset| *offset >= from) {
+            let is_full = ranges.len() == ERASURE_RANGES_MAX;
+            match ranges.last_mut() {
+                Some((_, end)) if is_full || *end == offset => *end = Offset(offset.0 + 1),
+                _ => ranges.push((offset, Offset(offset.0 + 1))),
+            }
+        }
+        ranges
     }
 
     fn undecodable(&self) -> impl Iterator<Item = (&Offset, &Verdict)> {

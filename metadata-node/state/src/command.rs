@@ -451,7 +451,7 @@ commands! {
 
     /// Records a step of an erasure.
     ReportErasure(ReportErasure { incarnation, id, step, progress, findings })
-        -> ErasureReported(rpc::ErasureReported), level(13, when(findings.is_some(), 14)), rpc;
+        -> ErasureReported(rpc::ErasureReported), level(13, level::of_findings(findings.as_ref())), rpc;
 
     /// Ends a stage of an erasure. Proposed by the leader when [it is over](crate::answer::erasures_to_advance).
     AdvanceErasure {

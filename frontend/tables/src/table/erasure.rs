@@ -33,6 +33,8 @@ const FOOTERS_PREFIX: &str = "+";
 #[derive(Debug, Clone, Copy)]
 pub struct RowErasure<'a> {
     pub request: &'a EraseKeys,
+    /// In a dead-letter topic: the topic whose letters are erased. Other rows stay.
+    pub letters_of: Option<&'a str>,
     /// For each partition. Later rows stay.
     pub ends: &'a [Offset],
     /// [`ErasedRows::next`] of the previous step.
@@ -299,9 +301,13 @@ impl Tables {
 }
 
 impl RowErasure<'_> {
-    /// `None` if the row has no key, or is newer than the erasure.
+    /// `None` if the row has no key, is newer than the erasure, or is no dead letter that it covers.
     fn key_of<'r>(&self, row: &'r StoredRow) -> Option<StoredKey<'r>> {
         self.ends.get(row.partition as usize).filter(|end| row.offset < end.0)?;
+        if self.letters_of.is_some_and(|topic| row.origins.iter().all(|origin| **origin != *topic.as_bytes()))
+        {
+            return None;
+        }
         Some(StoredKey { bytes: row.key.as_deref()?, header: row.key_header.as_deref() })
     }
 }
@@ -312,7 +318,7 @@ impl ErasedRows {
     }
 
     fn add(&mut self, searched: &Searched, with_undecodable: bool) {
-        let KeyFindings { found, undecodable, reason } = &searched.findings;
+        let KeyFindings { found, undecodable, reason, .. } = &searched.findings;
         self.rows += searched.rows;
         for (position, rows) in found {
             *self.findings.found.entry(*position).or_default() += rows;

@@ -1,7 +1,9 @@
 //! Goal: each dead message becomes exactly one record with its origin, or stays dead until it can.
 //! Method: workers as Lambda functions run them, with lost commits, small limits and a deleted topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_frontend::Role;
@@ -9,7 +11,9 @@ use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::{FaultStore, MemoryStore};
 use serde_json::{Value, json};
 
-use super::{LEASE, counts, damage, describe, receipts, receive, send, settle, start_with_queue, with_queue};
+use super::{
+    LEASE, counts, damage, describe, put, receipts, receive, send, settle, start_with_queue, with_queue,
+};
 use crate::frontend::fake_metadata::{CommitFault, FakeMetadata};
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::{Frontend, start_on_cluster, start_with, wait_until};
@@ -172,4 +176,66 @@ async fn dead_letters_are_not_validated() {
     reject(&frontend, &["no schema"]).await;
     worker(&frontend).work().await.unwrap();
     assert_eq!(frontend.values("dead").await, ["no schema"]);
+}
+
+/// Returns the state of an erasure in `jobs` after all work, and its numbers of records and rows.
+async fn after_erasure(frontend: &Frontend, started: &Value) -> Value {
+    frontend.metadata.advance(Duration::from_secs(1));
+    worker(frontend).work().await.unwrap();
+    let erasure = frontend.get(&format!("/v1/topics/jobs/erasures/{}", started["id"])).await.ok();
+    json!([erasure["state"], erasure["records"], erasure["rows"]])
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_removes_the_letters_of_its_jobs_and_no_others() {
+    let frontend = start_with_queue(config()).await;
+    configure(&frontend, json!({"table.mode": "columns"})).await;
+    frontend.create_topic("other", 1).await;
+    put(&frontend, "work", json!({"topics": ["jobs", "other"], "start": "earliest", "config": config()}))
+        .await
+        .ok();
+    frontend.post("/v1/topics/other/records", json!({"records": [{"key": "a", "value": "a0"}]})).await.ok();
+    reject(&frontend, &["a1", "b1"]).await;
+    worker(&frontend).work().await.unwrap();
+    frontend.metadata.advance(Duration::from_secs(3_600));
+    worker(&frontend).work().await.unwrap();
+
+    let erase = async |dry_run| {
+        frontend.post("/v1/topics/jobs/erasures", json!({"keys": ["a"], "dry_run": dry_run})).await.json()
+    };
+    assert_eq!(after_erasure(&frontend, &erase(true).await).await, json!(["done", 2, 1]));
+    assert_eq!(letters(&frontend).await.len(), 3);
+
+    // This job dies after the erasure has begun.
+    send(&frontend, &["a2"]).await;
+    let started = erase(false).await;
+    reject(&frontend, &["b2"]).await;
+    assert_eq!(after_erasure(&frontend, &started).await[0], "copies");
+    worker(&frontend).work().await.unwrap();
+    let values = |records: &[Value]| {
+        BTreeSet::from_iter(records.iter().map(|record| record["value"].as_str().unwrap().to_owned()))
+    };
+    let others = BTreeSet::from(["a0", "b1", "b2"].map(String::from));
+    assert_eq!(values(&letters(&frontend).await), others);
+
+    frontend.post("/v1/queues/work/redrive", json!({"all": true})).await.ok();
+    assert_eq!(values(&receive(&frontend, 10).await), others);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_removes_the_error_texts_of_its_jobs_and_no_others() {
+    let frontend = start_with_queue(json!({})).await;
+    send(&frontend, &["a1", "b1"]).await;
+    let jobs = receive(&frontend, 2).await;
+    let release =
+        |job: &Value| json!({"receipt": job["receipt"], "delay_ms": 60_000, "error": "no such customer"});
+    settle(&frontend, json!({"release": Vec::from_iter(jobs.iter().map(release))})).await;
+
+    let started = frontend.post("/v1/topics/jobs/erasures", json!({"keys": ["a"]})).await.json();
+    assert_eq!(after_erasure(&frontend, &started).await, json!(["copies", 1, 0]));
+    let job = async |job: &Value| {
+        frontend.get(&format!("/v1/queues/work/messages/{}", job["id"].as_str().unwrap())).await.json()
+    };
+    assert!(!job(&jobs[0]).await.to_string().contains("no such customer"));
+    assert_eq!(job(&jobs[1]).await["error"], "no such customer");
 }

@@ -3,7 +3,7 @@
 mod copies;
 mod running_plans;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use super::due_object::{DueObject, ObjectTopics};
 use super::merge::part::first_part;
 use super::work::{Pending, Work};
 use crate::State;
+use crate::feature_level::FeatureLevel;
 use crate::log::topic::Topic;
 use crate::maintenance::key_erasure::{KeyErasure, Remaining, Search};
 
@@ -67,7 +68,8 @@ pub fn plan_erasure(state: &State, now: Timestamp) -> Option<ErasurePlan> {
         given: search.given.clone(),
     };
     let incarnation = state.cluster.as_ref()?.incarnation;
-    Some(ErasurePlan { log_time: now, incarnation, id, step: search.step, request, task })
+    let letters_of = erasure.origin.as_ref().map(|origin| origin.topic.clone());
+    Some(ErasurePlan { log_time: now, incarnation, id, step: search.step, request, letters_of, task })
 }
 
 /// The erasures whose stage is over. The backup has nothing from before the entry `backup_start`.
@@ -110,7 +112,7 @@ pub fn list_erasures(
     let copies = Copies::new(state, now, backup_start, inspected);
     let wanted =
         state.erasure.keys.of(topic_id).filter(|(id, _)| request.number.is_none_or(|n| n == id.number));
-    let erasures = wanted.map(|(id, erasure)| {
+    let describe = |id: &ErasureId, erasure: &KeyErasure, topic: &Topic| {
         let search = erasure.search.as_ref();
         let waits_for = waits_for(state, &copies, *id, erasure);
         let object = copies.due_object(id.topic, waits_for);
@@ -142,15 +144,48 @@ pub fn list_erasures(
                 })
                 .or_else(|| erasure.damage.clone()),
         }
-    });
-    let queues = state.groups.queues.by_name.values().filter(|queue| queue.topics.contains_key(&topic.name));
+    };
+
+    let mut erasures: BTreeMap<ErasureId, ErasureDescription> =
+        wanted.map(|(id, erasure)| (*id, describe(id, erasure, topic))).collect();
+    for (id, part) in &state.erasure.keys.0 {
+        let whole = part.origin.as_ref().and_then(|origin| erasures.get_mut(&origin.erasure));
+        if let Some((whole, letters)) = whole.zip(state.topics.get(id.topic)) {
+            include(whole, describe(id, part, letters));
+        }
+    }
+
+    let misses_letters = state.feature_level().is_none_or(|level| level < FeatureLevel::ERASURE_OF_LETTERS);
+    let queues = state.groups.queues.of_topic(&topic.name).filter(|_| misses_letters);
     let dead_letters: BTreeSet<_> =
         queues.filter_map(|queue| queue.config.dead_letter_topic.clone()).collect();
     Ok(ErasureList {
-        erasures: erasures.collect(),
+        erasures: erasures.into_values().collect(),
         dead_letter_topics: dead_letters.into_iter().collect(),
         has_predecessor: state.cluster.as_ref().is_some_and(|cluster| cluster.incarnation.0 > 1),
     })
+}
+
+/// Adds the erasure of dead letters to that of their originals, which is only as far as its slowest part.
+fn include(whole: &mut ErasureDescription, part: ErasureDescription) {
+    whole.counts.records = whole.counts.records.saturating_add(part.counts.records);
+    whole.counts.rows = whole.counts.rows.saturating_add(part.counts.rows);
+    whole.counts.skipped_offsets = whole.counts.skipped_offsets.saturating_add(part.counts.skipped_offsets);
+    whole.undecodable = whole.undecodable.saturating_add(part.undecodable);
+    for (key, of_part) in whole.keys.iter_mut().zip(&part.keys) {
+        key.records = key.records.saturating_add(of_part.records);
+        key.rows = key.rows.saturating_add(of_part.rows);
+    }
+
+    whole.updated = whole.updated.max(part.updated);
+    whole.error = whole.error.take().or(part.error);
+    if part.stage < whole.stage {
+        whole.stage = part.stage;
+        whole.percent = part.percent;
+        whole.waits_for = part.waits_for;
+        whole.object = part.object;
+    }
+    whole.expected_by = whole.expected_by.max(part.expected_by).filter(|_| whole.stage > ErasureStage::Table);
 }
 
 /// The erasures that should have advanced by now.
@@ -162,6 +197,7 @@ pub(super) fn pending_erasures(state: &State, now: Timestamp, backup_start: LogI
         let pending = match &erasure.search {
             // Its table is searched if the topic returns, and dropped otherwise.
             Some(_) if erasure.stage == ErasureStage::Table && topic.deletion.is_some() => return None,
+            Some(_) if state.erasure.keys.awaits_originals(erasure) => return None,
             // Each failed step is a report, so the time of the last one says nothing.
             Some(Search { failure: Some(_), .. }) => Pending::new(Work::FailedKeySearch),
             Some(_) => Pending::new(Work::KeySearch).since(erasure.updated),
@@ -215,6 +251,9 @@ pub(super) fn due_erasures(state: &State, now: Timestamp) -> impl Iterator<Item 
 fn need<'a>(state: &'a State, id: ErasureId, erasure: &KeyErasure) -> Option<Need<'a>> {
     erasure.search.as_ref()?;
     let topic = state.topics.get(id.topic)?;
+    if state.erasure.keys.awaits_originals(erasure) {
+        return Some(Need::Wait(ErasureWait::Originals));
+    }
     if erasure.stage == ErasureStage::Table {
         return Some(match state.tables.of(topic) {
             None => Need::NextStage,

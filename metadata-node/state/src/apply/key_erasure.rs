@@ -1,22 +1,24 @@
 //! Starts the erasures of keys, and records their progress.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::PartitionIndex;
+use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
-    ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX, ERASURES_MAX,
-    EraseKeys, ErasureCounts, ErasureId, ErasureProgress, ErasureReported, ErasureStage, KeyCounts,
-    KeyFindings, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
+    ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_RANGES_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX,
+    ERASURES_MAX, EraseKeys, ErasureCounts, ErasureId, ErasureProgress, ErasureReported, ErasureStage,
+    KeyCounts, KeyFindings, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX, TopicRef,
 };
 
 use super::commit::stale_incarnation;
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
-use crate::maintenance::key_erasure::{KeyErasure, LastSearch, Remaining, Search};
+use crate::log::topic::Topic;
+use crate::maintenance::key_erasure::{KeyErasure, KeyErasures, LastSearch, Origin, Remaining, Search};
 use crate::state::State;
 
 const REPORTED: Outcome = Ok(Reply::ErasureReported(ErasureReported {}));
@@ -25,35 +27,59 @@ const OLD_WORKER: &str = "a worker of version 0.4 cannot decode keys: upgrade it
 impl Apply for EraseKeys {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let (topic_id, topic) = state.topics.resolve(&self.topic)?;
-        let erasures = &mut state.erasure.keys;
-        if let Some((id, _)) = erasures.of(topic_id).find(|(_, known)| known.salt == self.salt) {
+        if let Some((id, _)) = state.erasure.keys.of(topic_id).find(|(_, known)| known.salt == self.salt) {
             return Ok(Reply::ErasureStarted(*id));
         }
-        let positions = self.given.as_ref().map(|given| &given.positions);
-        let keys = positions.and_then(|positions| positions.iter().max()).map(|last| usize::from(*last) + 1);
         if self.digests.len() > ERASURE_DIGESTS_MAX
             || !self.digests.is_sorted()
-            || positions.is_some_and(|positions| positions.len() != self.digests.len())
-            || keys > Some(ERASURE_KEYS_MAX)
+            || self.given.as_ref().is_some_and(|given| given.positions.len() != self.digests.len())
+            || key_count(self) > Some(ERASURE_KEYS_MAX)
         {
             return Err(Problem::of(ErrorCode::InvalidValue));
         }
-        let of_topic = make_room(erasures.of(topic_id), TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX)?;
-        let of_cluster = make_room(erasures.0.iter(), ERASURE_SEARCHES_MAX, ERASURES_MAX)?;
+
+        // A copy, so that a refusal of one part starts no other.
+        let mut erasures = state.erasure.keys.clone();
+        let id = erasures.start(self, topic_id, topic, None, at)?;
+        if at.level >= FeatureLevel::ERASURE_OF_LETTERS {
+            for (letters_id, letters) in state.dead_letter_topics(topic_id, topic) {
+                let origin = Origin { erasure: id, topic: topic.name.clone() };
+                erasures.start(self, letters_id, letters, Some(origin), at)?;
+            }
+        }
+        state.erasure.keys = erasures;
+        state.end_finished_search(id, at);
+        Ok(Reply::ErasureStarted(id))
+    }
+}
+
+impl KeyErasures {
+    fn start(
+        &mut self,
+        request: &EraseKeys,
+        topic_id: TopicId,
+        topic: &Topic,
+        origin: Option<Origin>,
+        at: Moment,
+    ) -> Result<ErasureId, Problem> {
+        let of_topic = make_room(self.of(topic_id), TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX)?;
+        let of_cluster = make_room(self.0.iter(), ERASURE_SEARCHES_MAX, ERASURES_MAX)?;
         // The index keeps the numbers of forgotten erasures from being used again.
-        let next = erasures.of(topic_id).last().map_or(0, |(last, _)| last.number.saturating_add(1));
+        let next = self.of(topic_id).last().map_or(0, |(last, _)| last.number.saturating_add(1));
         let id = ErasureId { topic: topic_id, number: next.max(at.index.0) };
         if let Some(forgotten) = of_topic.or(of_cluster) {
-            erasures.0.remove(&forgotten);
+            self.0.remove(&forgotten);
         }
+        let keys = key_count(request);
         if keys.is_some() {
-            erasures.forget_oldest_key_counts();
+            self.forget_oldest_key_counts();
         }
+
         let start = (PartitionIndex(0), Offset::ZERO);
         let search = Search {
-            digests: Arc::clone(&self.digests),
-            given: self.given.clone(),
-            ends: topic.partitions.iter().map(|partition| partition.end).collect(),
+            digests: Arc::clone(&request.digests),
+            given: request.given.clone(),
+            ends: ends(topic),
             step: 0,
             searched: start,
             counted: start,
@@ -61,8 +87,8 @@ impl Apply for EraseKeys {
             failure: None,
         };
         let erasure = KeyErasure {
-            salt: self.salt,
-            dry_run: self.dry_run,
+            salt: request.salt,
+            dry_run: request.dry_run,
             started: at.time,
             stage: ErasureStage::Log,
             updated: at.time,
@@ -74,10 +100,10 @@ impl Apply for EraseKeys {
             copied_until: at.time,
             cut: None,
             last_search: None,
+            origin,
         };
-        erasures.0.insert(id, erasure);
-        state.end_finished_search(id, at);
-        Ok(Reply::ErasureStarted(id))
+        self.0.insert(id, erasure);
+        Ok(id)
     }
 }
 
@@ -87,8 +113,10 @@ impl Apply for ReportErasure {
         if self.incarnation != incarnation {
             return Err(stale_incarnation(self.incarnation, incarnation));
         }
-        let is_too_large = |KeyFindings { found, reason, .. }: &KeyFindings| {
-            found.len() > ERASURE_KEYS_MAX || reason.as_ref().map_or(0, String::len) > ERASURE_TEXT_BYTES_MAX
+        let is_too_large = |KeyFindings { found, reason, offsets, .. }: &KeyFindings| {
+            found.len() > ERASURE_KEYS_MAX
+                || offsets.len() > ERASURE_RANGES_MAX
+                || reason.as_ref().map_or(0, String::len) > ERASURE_TEXT_BYTES_MAX
         };
         if text_bytes(&self.progress) > ERASURE_TEXT_BYTES_MAX
             || self.findings.as_ref().is_some_and(is_too_large)
@@ -114,6 +142,12 @@ impl Apply for ReportErasure {
             ErasureProgress::Found { partition, until, records } => {
                 counts.records = counts.records.saturating_add(*records);
                 search.counted = search.counted.max((*partition, *until));
+                if let Some(findings) = self.findings.as_ref().filter(|findings| !findings.offsets.is_empty())
+                    && !erasure.dry_run
+                {
+                    let on = TopicPartition { topic: self.id.topic, partition: *partition };
+                    state.groups.queues.forget_errors(&state.topics, on, &findings.offsets);
+                }
             }
             ErasureProgress::Searched { partition, until } => {
                 search.searched = search.searched.max((*partition, *until));
@@ -147,7 +181,7 @@ impl Apply for ReportErasure {
 }
 
 impl KeyErasure {
-    fn add(&mut self, KeyFindings { found, undecodable, reason }: &KeyFindings, are_rows: bool) {
+    fn add(&mut self, KeyFindings { found, undecodable, reason, .. }: &KeyFindings, are_rows: bool) {
         if let Some(keys) = self.keys.as_mut().filter(|_| !found.is_empty()) {
             for (position, key) in (0..).zip(Arc::make_mut(keys).iter_mut()) {
                 let count = if are_rows { &mut key.rows } else { &mut key.records };
@@ -202,18 +236,64 @@ impl State {
         }
     }
 
+    /// The topics that can have dead letters of a topic's records, also letters of such letters.
+    fn dead_letter_topics<'a>(&'a self, id: TopicId, topic: &'a Topic) -> BTreeMap<TopicId, &'a Topic> {
+        let mut found = BTreeMap::new();
+        let mut sources = vec![topic];
+        while let Some(source) = sources.pop() {
+            let queues = self.groups.queues.of_topic(&source.name);
+            for name in queues.filter_map(|queue| queue.config.dead_letter_topic.clone()) {
+                if let Ok((letters_id, letters)) = self.topics.resolve(&TopicRef { name, id: None })
+                    && letters_id != id
+                    && found.insert(letters_id, letters).is_none()
+                {
+                    sources.push(letters);
+                }
+            }
+        }
+        found
+    }
+
     /// Leaves the stages in which nothing is left to search.
     fn end_finished_search(&mut self, id: ErasureId, at: Moment) {
-        let Some((erasure, topic)) = self.erasure.keys.0.get_mut(&id).zip(self.topics.get(id.topic)) else {
+        let erasures = &mut self.erasure.keys;
+        if erasures.0.get(&id).is_some_and(|erasure| erasures.awaits_originals(erasure)) {
             return;
-        };
-        if erasure.stage == ErasureStage::Log && erasure.remaining(id.topic, topic).is_none() {
+        }
+        let Some((erasure, topic)) = erasures.0.get_mut(&id).zip(self.topics.get(id.topic)) else { return };
+        let ends_log = erasure.stage == ErasureStage::Log && erasure.remaining(id.topic, topic).is_none();
+        if ends_log {
             erasure.enter(ErasureStage::Table, at.time);
         }
         if erasure.stage == ErasureStage::Table && self.tables.of(topic).is_none() {
             erasure.end_search(at.time);
         }
+        if ends_log {
+            self.begin_search_of_letters(id, at);
+        }
     }
+
+    /// Includes the letters that have arrived since the start of the erasure.
+    fn begin_search_of_letters(&mut self, origin: ErasureId, at: Moment) {
+        let parts: Vec<ErasureId> = self.erasure.keys.parts_of(origin).map(|(id, _)| *id).collect();
+        for id in parts {
+            if let Some((erasure, topic)) = self.erasure.keys.0.get_mut(&id).zip(self.topics.get(id.topic))
+                && let Some(search) = &mut erasure.search
+            {
+                search.ends = ends(topic);
+                erasure.updated = at.time;
+            }
+            self.end_finished_search(id, at);
+        }
+    }
+}
+
+fn key_count(request: &EraseKeys) -> Option<usize> {
+    request.given.as_ref()?.positions.iter().max().map(|last| usize::from(*last) + 1)
+}
+
+fn ends(topic: &Topic) -> Arc<[Offset]> {
+    topic.partitions.iter().map(|partition| partition.end).collect()
 }
 
 /// Checks that one more erasure fits beside some. Returns the finished one that must be forgotten for it.

@@ -25,7 +25,7 @@ fields! {
     IdempotencyStamp { principal, key, body_hash, arrived }
     KafkaHeartbeat { owned }
     KafkaJoin { epoch, instance, host, rebalance_timeout_millis, same_topics, same_patterns }
-    KeyFindings { found, undecodable, reason }
+    KeyFindings { found, undecodable, reason, offsets }
     KeyHashes { range, records }
     MessageRange { on, from, to }
     OffsetCommit { on, offset, from, metadata }

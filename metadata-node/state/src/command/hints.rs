@@ -34,6 +34,11 @@ impl Command {
         {
             request.is_damaged = false;
         }
+        if let Self::ReportErasure(rpc::ReportErasure { findings: Some(findings), .. }) = self
+            && level < FeatureLevel::ERASURE_OF_LETTERS
+        {
+            findings.offsets.clear();
+        }
         if let Self::CreateToken(request) = self
             && level < FeatureLevel::SCRAM_KEYS
         {

@@ -2,9 +2,10 @@
 //!
 //! Design: `docs/dev/design/feature-levels.md`.
 
-use carnax_core::access::Grant;
+use carnax_core::access::{Grant, Operation};
 use carnax_core::name::{GroupName, TopicPattern};
 use carnax_core::topic::TABLE_MODE;
+use carnax_rpc::KeyFindings;
 use carnax_rpc::mirror::{GroupChange, MirrorChange, TopicChange};
 use carnax_rpc::{
     CLEANUP_POLICY, ClusterSettings, JobKind, OnceKey, QueueConfig, SegmentCommit, Settlement,
@@ -31,8 +32,19 @@ pub(super) fn of_patterns(patterns: &[TopicPattern]) -> u32 {
     when(patterns.iter().any(TopicPattern::has_classes), FeatureLevel::PATTERN_CLASSES.0)
 }
 
-pub(super) fn of_grants<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> u32 {
-    when(grants.any(Grant::has_level_12), FeatureLevel::ANY_GROUP_NAME.0)
+pub(super) fn of_grants<'a>(grants: impl Iterator<Item = &'a Grant>) -> u32 {
+    grants.map(of_grant).fold(1, u32::max)
+}
+
+fn of_grant(grant: &Grant) -> u32 {
+    let alters_groups = grant.groups.is_some() && grant.operations.contains(&Operation::Alter);
+    when(grant.has_level_12(), FeatureLevel::ANY_GROUP_NAME.0)
+        .max(when(alters_groups, FeatureLevel::ALTER_ON_GROUPS.0))
+}
+
+pub(super) fn of_findings(findings: Option<&KeyFindings>) -> u32 {
+    let has_offsets = findings.is_some_and(|findings| !findings.offsets.is_empty());
+    when(findings.is_some(), 14).max(when(has_offsets, FeatureLevel::ERASURE_OF_LETTERS.0))
 }
 
 pub(super) fn of_mirror_change(change: &MirrorChange) -> u32 {

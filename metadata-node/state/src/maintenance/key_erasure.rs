@@ -9,6 +9,7 @@ use std::sync::Arc;
 use carnax_core::id::{LogIndex, PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
 use carnax_rpc::{COUNTED_ERASURES_MAX, ErasureCounts, ErasureId, ErasureStage, GivenKeys, KeyCounts};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,17 @@ pub(crate) struct KeyErasure {
     /// In the stage `Deletions`, once all known copies are gone. Introduced with level 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_search: Option<LastSearch>,
+    /// In a dead-letter topic, if this is a part of another erasure. Introduced with level 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
+}
+
+/// The erasure of the records whose dead letters another one erases.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub(crate) erasure: ErasureId,
+    /// The name of its topic, as dead letters have it.
+    pub(crate) topic: TopicName,
 }
 
 /// A search for orphans of any age, which finds the uploads that have arrived after earlier searches. Each variant has the
@@ -88,6 +100,17 @@ impl KeyErasures {
     /// Oldest first.
     pub(crate) fn of(&self, topic: TopicId) -> impl Iterator<Item = (&ErasureId, &KeyErasure)> {
         self.0.range(ErasureId { topic, number: 0 }..=ErasureId { topic, number: u64::MAX })
+    }
+
+    /// The erasures of the dead letters that belong to an erasure.
+    pub(crate) fn parts_of(&self, id: ErasureId) -> impl Iterator<Item = (&ErasureId, &KeyErasure)> {
+        self.0.iter().filter(move |(_, part)| part.origin.as_ref().is_some_and(|origin| origin.erasure == id))
+    }
+
+    /// Whether an erasure of dead letters has to wait: a job can get a letter until its record is gone.
+    pub(crate) fn awaits_originals(&self, erasure: &KeyErasure) -> bool {
+        let origin = erasure.origin.as_ref().and_then(|origin| self.0.get(&origin.erasure));
+        origin.is_some_and(|origin| origin.stage == ErasureStage::Log)
     }
 
     /// Makes room for the counts of one more erasure.

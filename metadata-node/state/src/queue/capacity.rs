@@ -233,7 +233,7 @@ impl Queues {
         at_most(ErrorCode::InvalidValue, "partitions in all queues", used + added, max.min(used + room))
     }
 
-    pub(super) fn of_topic(&self, topic: &TopicName) -> impl Iterator<Item = &Queue> {
+    pub(crate) fn of_topic(&self, topic: &TopicName) -> impl Iterator<Item = &Queue> {
         self.by_topic.get(topic).into_iter().flatten().filter_map(|name| self.get(name).ok())
     }
 }

@@ -45,6 +45,22 @@ impl Queues {
         })
     }
 
+    /// Removes the error texts of some messages from all queues.
+    pub(crate) fn forget_errors(
+        &mut self,
+        topics: &Topics,
+        on: TopicPartition,
+        offsets: &[(Offset, Offset)],
+    ) {
+        for name in self.of_partition(topics, on).unwrap_or_default() {
+            let _ = self.change(&name, |queue| {
+                for &(from, to) in offsets {
+                    queue.errors.clear(MessageRange { on, from, to });
+                }
+            });
+        }
+    }
+
     /// For each queue of a partition: the first offset that it needs, and how long retention waits for it.
     pub(crate) fn holds(
         &self,

@@ -96,7 +96,8 @@ impl Scenario {
     pub(crate) fn new(seed: u64, hunted: Option<FrozenFault>) -> Self {
         let random = Random::new(seed, u64::MAX);
         let current = FeatureLevel::CURRENT.0;
-        let levels = [(12, 12), (12, current), (13, 13), (13, current), (14, current), (15, current), (16, current)];
+        let levels =
+            [(12, 12), (12, current), (13, 13), (13, current), (14, current), (15, current), (16, current)];
         let levels = random.maybe(45, || random.one_of(&levels)).unwrap_or((current, current));
         let (first, last) = hunted.map_or(levels, |fault| (fault.last_level().0, fault.last_level().0));
         let features = FEATURES.iter().filter(|(_, percent)| random.chance(*percent));

@@ -33,7 +33,7 @@ use crate::problem::Failure;
 /// Copies that the cluster cannot know or change.
 const NEVER_REACHED: [&str; 5] = [
     "other topics, such as former dead-letter topics",
-    "error texts that workers have reported to queues",
+    "error texts of workers in the metadata log and its backup",
     "mirrors, and what consumers have stored",
     "versions and replicas of the bucket",
     "disks of stopped or removed metadata nodes",
@@ -104,7 +104,7 @@ pub(crate) struct ErasuresResponse {
     erasures: Vec<ErasureResponse>,
 }
 
-/// Starts to erase the existing records and table rows with the given keys. Later records are not affected.
+/// Starts to erase the existing records, dead letters and table rows with the given keys. Later records are not affected.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/erasures", operation_id = "erase_keys", tag = "topics",
     params(("topic" = String, Path)), request_body = EraseRequest,
@@ -270,6 +270,7 @@ fn explain(wait: ErasureWait) -> &'static str {
         ErasureWait::DeadObjects => "the deletion of replaced objects (delete.grace.ms)",
         ErasureWait::TableSweep => "the deletion of old table files (table.grace.ms)",
         ErasureWait::Orphans => "the search for failed uploads (orphan.age.ms, orphan.scan.interval.ms)",
+        ErasureWait::Originals => "the erasure of the records of which these are dead letters",
         ErasureWait::Backup => "the removal of small appends from the backup",
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use carnax_core::id::{LogIndex, PageId, TopicPartition};
 use carnax_core::manifest_page::ManifestPage;
 use carnax_core::offset::ByteRange;
+use carnax_core::offset::Offset;
 use carnax_metadata_state::invariant::{Records, Stored};
 use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::{
@@ -171,6 +172,7 @@ pub(crate) fn report_erasure(draw: &Draw) -> Option<Command> {
         found: [(1, 1)].into(),
         undecodable: draw.chance(10).into(),
         reason: Some("unknown schema".to_owned()),
+        offsets: Vec::from_iter(draw.maybe(30, || (Offset::ZERO, Offset(draw.within(0..=20))))),
     });
     Some(Command::ReportErasure(ReportErasure { incarnation, id, step, progress, findings }))
 }
