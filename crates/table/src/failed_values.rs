@@ -16,8 +16,8 @@ struct FailedColumn {
     fields: Vec<String>,
     cause: Cause,
     rows: u64,
-    /// Whether the column has fewer values than that.
-    is_mostly_failing: bool,
+    /// Whether the owner has declared the type, and most values fit it.
+    is_accepted: bool,
     /// Whether `table.types` can make it text.
     can_be_text: bool,
 }
@@ -32,12 +32,13 @@ impl Table {
         counts
     }
 
-    /// One failure makes the copy of a database differ from it. Other topics have stray values, so only most of a column counts.
+    /// One failed value makes the answers of queries wrong. An owner accepts stray values by declaring the type of their column,
+    /// except in the copy of a database.
     pub(crate) fn value_doubts(&self, topic: &str, pins: &[Pin]) -> Vec<Doubt> {
         let is_copy = self.progress.cdc_source.is_some();
         let mut columns = self.failed_columns();
         let counted = columns.iter().map(|column| column.rows).fold(0, u64::saturating_add);
-        columns.retain(|column| is_copy || column.is_mostly_failing);
+        columns.retain(|column| is_copy || !column.is_accepted);
 
         let to_text = columns.iter().filter(|column| column.cause == Cause::Misfit && column.can_be_text);
         // The command replaces the whole entry, so it repeats the other types.
@@ -98,7 +99,7 @@ impl Table {
                 fields: path.fields.clone(),
                 cause,
                 rows: failed,
-                is_mostly_failing: failed > values_max,
+                is_accepted: path.column.notes.is_pinned && failed <= values_max,
                 can_be_text: !is_text && path.column.kind.children().is_empty() && is_nameable(&path.name),
             })
         };

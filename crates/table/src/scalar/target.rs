@@ -1,5 +1,7 @@
 //! How a primitive column takes values of other types, and when it rounds them.
 
+use std::borrow::Cow;
+
 use carnax_schema::{Meaning, Type, Value, unwrap_extended_json};
 
 use crate::columns::{Column, Kind, Primitive};
@@ -117,16 +119,31 @@ impl Target {
         }
     }
 
-    /// Whether JSON is a string that only looks like a value of an inferred type, as the code `1E5` or the version `1.10` does.
+    /// Whether JSON is a string that an inferred column of numbers would change, as it would the zip code `01234` or the version `1.10`.
+    pub(crate) fn changes_text(self, json: &str) -> bool {
+        let Some(text) = self.inferred_text(json) else { return false };
+        let digits = match self.kind {
+            Primitive::Int | Primitive::Long | Primitive::Decimal { .. } => &text,
+            Primitive::Float | Primitive::Double => text.strip_suffix(".0").unwrap_or(&text),
+            _ => return false,
+        };
+        Numeral::parse(&text)
+            .is_some_and(|number| number.plain().as_deref() != Some(digits) || self.rounds_text(&text))
+    }
+
+    /// Whether JSON is a string whose spelling an inferred column does not keep, such as `True`.
     pub(crate) fn respells(self, json: &str) -> bool {
-        let Some(text) = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else { return false };
-        match self.kind {
-            _ if !self.is_inferred => false,
-            Primitive::Boolean => !matches!(text, "true" | "false"),
-            Primitive::Int | Primitive::Long => text.contains(['.', 'e', 'E', '\\']) || text == "-0",
+        self.inferred_text(json).is_some_and(|text| match self.kind {
+            Primitive::Boolean => !matches!(&*text, "true" | "false"),
             Primitive::Float | Primitive::Double | Primitive::Decimal { .. } => true,
             _ => false,
-        }
+        })
+    }
+
+    /// The content of a JSON string for an inferred column that is not text.
+    fn inferred_text(self, json: &str) -> Option<Cow<'_, str>> {
+        let is_converted = self.is_inferred && self.kind != Primitive::String && json.starts_with('"');
+        is_converted.then(|| json::string(json)).flatten()
     }
 
     pub(super) fn for_value(self, value: &Value) -> Self {

@@ -283,6 +283,7 @@ impl Field {
             let unwrapped = target.unwrapped(json);
             let (scalar, is_rounded) = match &unwrapped {
                 Some((value, target)) => (Scalar::from_value(value, *target), target.rounds(value)),
+                None if target.changes_text(json) => continue,
                 None => (Scalar::from_json(json, target), target.rounds_text(json) || target.respells(json)),
             };
             if let Some(scalar) = scalar {

@@ -14,9 +14,39 @@ use crate::database::{Database, inserts, numeric};
 use crate::random::Random;
 
 #[test]
+fn one_failed_value_is_a_doubt_until_the_type_of_its_column_is_declared() {
+    for (stray, as_number) in [("A-1", "null"), ("N/A", "null"), ("01234", "1234")] {
+        for (kind, expected) in [("string", stray), ("long", as_number)] {
+            let mut database = Database::new();
+            database.export(&[r#"{"id":1}"#; 6]).export(&[json!({"id": stray}).to_string()]);
+            assert_eq!(database.column("id")[6], "null");
+            assert_eq!(database.bucket.table.doubts("t", &[])[0].kind, "failed_values");
+
+            assert_eq!(database.pin("id", kind).rewrite().column("id")[6], expected);
+            assert_eq!(database.bucket.table.doubts("t", &[]), []);
+        }
+    }
+}
+
+#[test]
+fn text_fits_an_inferred_column_of_numbers_only_with_the_spelling_of_its_number() {
+    let fitting = [("1", "7"), ("1", "-7"), ("0.5", "7"), ("0.5", "7.0"), ("0.5", "0.25")];
+    let changed = ["07", "+7", "7e0", "7.10", "-0", ".5", "7.", "0.1234567890123456789"];
+    let changed = changed.into_iter().flat_map(|text| [("1", text), ("0.5", text)]);
+    for (first, text) in fitting.into_iter().chain(changed) {
+        let mut database = Database::new();
+        database.export(&[format!(r#"{{"n":{first}}}"#)]).export(&[json!({"n": text}).to_string()]);
+        let expected = if fitting.contains(&(first, text)) { json!({}) } else { json!({"n": 1}) };
+        assert_eq!(database.failed(), expected, "{text} after {first}");
+    }
+}
+
+#[test]
 fn a_mostly_failing_column_is_reported_until_the_advised_rewrite() {
     let mut database = Database::new();
     database
+        .pin("it's", "long")
+        .pin("n", "long")
         .export(&[r#"{"it's":1234,"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#])
         .export(&[r#"{"it's":"a","n":"b"}"#]);
     assert_eq!(database.failed(), json!({"it's": 1, "n": 1}));
@@ -57,6 +87,7 @@ fn a_column_is_judged_by_its_values_and_not_by_the_rows_without_one() {
             serde_json::Value::from_iter((0..width).map(|index| (format!("f{index}"), 1))).to_string();
         let (mut database, others) = (Database::new(), vec![other.as_str(); 500]);
         let is_in_doubt = |database: &Database| !database.bucket.table.doubts("t", &[]).is_empty();
+        database.pin("coupon", "long");
         database.export(&others).export(&[&others[..], &[r#"{"coupon":1234}"#; 3]].concat()).export(&others);
         assert!(!is_in_doubt(database.export(&[r#"{"coupon":"A"}"#; 3])), "half of the values fit");
         assert!(is_in_doubt(database.export(&[r#"{"coupon":"B"}"#])));
@@ -99,7 +130,7 @@ fn text_returns_with_its_spelling() {
     database
         .export(&[r#"{"zip":10115}"#])
         .export(&texts.map(|text| json!({"zip": text, "n": 1}).to_string()));
-    assert_eq!(database.column("zip")[1..], ["1067", "100000", "null", "1", "2", "7"]);
+    assert_eq!(database.column("zip")[1..], ["null", "null", "null", "null", "null", "7"]);
     assert_eq!(database.pin("zip", "string").rewrite().column("zip")[1..], texts);
     // The second time, only `carnax.former` has the spelling.
     let mut database = Database::new();
