@@ -184,3 +184,20 @@ async fn a_token_that_has_used_up_its_share_does_not_stop_another_one() {
     );
     append(&tokens.admin, 8).await.ok();
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_search_for_a_key_counts_towards_the_quota_of_bytes() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    let others = vec![json!({"key": "other", "value": "x".repeat(1_000)}); 10];
+    frontend.post("/v1/topics/t/records", json!({"records": others})).await.ok();
+    let tokens = Tokens::new(&frontend).await;
+    let quotas = Quotas { fetch_bytes_per_second: Some(50), ..Quotas::default() };
+    let limited = tokens.create_with_quotas(vec![on_topics(&[Read], "t")], quotas).await;
+    let search = async || tokens.call("GET", "/v1/topics/t/key?key=rare&offset=0", &limited, "").await;
+
+    assert_eq!(search().await.ok()["records"], json!([]));
+    let wait = retry_after(&search().await);
+    frontend.clock.advance(SECOND * u32::try_from(wait).unwrap());
+    search().await.ok();
+}

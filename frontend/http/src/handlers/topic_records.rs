@@ -233,11 +233,19 @@ async fn read_key(
         wait: if is_stream { Duration::ZERO } else { wait(query.wait_ms, deadline)? },
         token: caller.account().cloned(),
     };
-    if let Some(place) = &mut place {
-        topic.check_id(request.topic_id)?;
-        Box::pin(services.fetch.check_other_partitions(place, from, query.search)).await?;
-    }
-    let mut fetched = services.fetch.fetch_key(request.clone()).await?;
+    let fetching = async {
+        if let Some(place) = &mut place {
+            topic.check_id(request.topic_id)?;
+            services.fetch.check_other_partitions(place, from, query.search).await?;
+        }
+        services.fetch.fetch_key(request.clone()).await
+    };
+    let fetched = Box::pin(fetching).await;
+    // An earlier charge could refuse the fetch, and would do so again at each retry.
+    let searched_bytes = place.as_ref().map_or(0, |place| place.searched_bytes);
+    services.fetch.quotas.charge_fetched_bytes(caller.account(), &topic, searched_bytes);
+
+    let mut fetched = fetched?;
     if let Some(place) = &place {
         place.annotate(&mut fetched, from);
     }

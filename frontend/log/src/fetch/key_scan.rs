@@ -30,11 +30,12 @@ pub(super) struct RangeScan {
     pub(super) found: Option<Offset>,
     /// The visitor can also set it, to end the scan.
     pub(super) is_done: bool,
+    pub(super) read_bytes: u64,
 }
 
 impl RangeScan {
     pub(super) fn new(range: StrayRange) -> Self {
-        Self { range, next: range.from, found: None, is_done: false }
+        Self { range, next: range.from, found: None, is_done: false, read_bytes: 0 }
     }
 
     fn ends_at(&self, offset: Offset) -> bool {
@@ -73,6 +74,7 @@ impl Fetch {
             for (index, fetched) in open.into_iter().zip(results) {
                 let scan = &mut scans[index];
                 bytes += fetched.bytes();
+                scan.read_bytes += fetched.bytes();
                 let next = with_records(|budget| {
                     fetched.for_each_record(budget, u32::MAX, |offset, record| {
                         if !scan.ends_at(offset) {

@@ -46,6 +46,8 @@ const INCOMPLETE: &str = "the other partitions were not searched completely; if 
 pub struct KeyPlace {
     pub topic: Arc<Topic>,
     pub partition: PartitionIndex,
+    /// What the search for this key has read. The check of all keys is done once for all readers, and does not count.
+    pub searched_bytes: u64,
     key: Bytes,
     others: Vec<StrayRange>,
     newest_from: Option<Offset>,
@@ -200,6 +202,7 @@ impl Fetch {
         KeyPlace {
             partition: partition_of(key, topic.partition_count),
             topic,
+            searched_bytes: 0,
             key: key.clone(),
             others: Vec::new(),
             newest_from: None,
@@ -262,6 +265,7 @@ impl Fetch {
             }
         });
         scanning.await?;
+        place.searched_bytes += scans.iter().map(|scan| scan.read_bytes).sum::<u64>();
 
         let found = partitions_of(&scans, |scan| scan.found.is_some());
         let open = partitions_of(&scans, |scan| !scan.is_done);
@@ -287,7 +291,7 @@ impl Fetch {
     /// Fails if a tombstone in `partition` may delete the newest record of the key's own one: a value before `newer_from`.
     async fn check_deletion(
         &self,
-        place: &KeyPlace,
+        place: &mut KeyPlace,
         partition: PartitionIndex,
         newer_from: Offset,
     ) -> Result<(), Problem> {
@@ -320,7 +324,7 @@ impl Fetch {
     /// Visits the records of the key in its own partition.
     async fn scan_own(
         &self,
-        place: &KeyPlace,
+        place: &mut KeyPlace,
         offsets: Range<Offset>,
         mut visit: impl FnMut(&mut RangeScan, Offset, &Record),
     ) -> Result<RangeScan, Problem> {
@@ -336,6 +340,7 @@ impl Fetch {
         scanning.await?;
 
         let [scan] = scans;
+        place.searched_bytes += scan.read_bytes;
         Ok(scan)
     }
 

@@ -115,7 +115,7 @@ impl FromStr for KeyPosition {
 impl Fetch {
     /// Fetches records with a key. Reads on until there is one, or until the wait time of the request is over.
     ///
-    /// Nothing is counted before [`count_delivered`](Self::count_delivered).
+    /// The records of the key are not counted before [`count_delivered`](Self::count_delivered).
     ///
     /// # Errors
     /// As [`fetch`](Self::fetch), unless earlier records were read without an error.
@@ -133,6 +133,8 @@ impl Fetch {
                     Ok(fetched) => fetched,
                     Err(problem) => return progress.ok_or(problem),
                 };
+                self.charge_search(&fetched);
+
                 let now = Instant::now();
                 if !fetched.key_records().is_empty() || now >= end || self.draining.is_cancelled() {
                     return Ok(fetched);
@@ -143,6 +145,13 @@ impl Fetch {
                 progress = Some(Fetched { start: fetched.next_offset, memory: None, ..fetched });
             }
         })
+    }
+
+    /// Counts the records of other keys for the byte quotas, which thus limit the work of reading a rare key.
+    pub(super) fn charge_search(&self, fetched: &Fetched) {
+        let Some(KeyFilter { records, read_bytes, topic, token, .. }) = &fetched.filter else { return };
+        let own_bytes = records.iter().map(|(_, record)| content_bytes(record)).sum();
+        self.quotas.charge_fetched_bytes(token.as_ref(), topic, read_bytes.saturating_sub(own_bytes));
     }
 
     /// Counts the records of a key below `next_offset` for metrics, quotas and usage. Other fetches were counted before.

@@ -111,7 +111,12 @@ impl Fetch {
         };
         let SharedFetch { fetched, topic, decoded } = &*shared?;
         if let Some(decoded) = decoded {
-            return Ok(Some(fetched.of_key(decoded, request, Arc::clone(topic))));
+            let of_key = fetched.of_key(decoded, request, Arc::clone(topic));
+            // At the end of the partition, all streams share one read.
+            if !of_key.caught_up(of_key.next_offset) {
+                self.charge_search(&of_key);
+            }
+            return Ok(Some(of_key));
         }
         self.count(fetched, request.token.as_ref(), topic);
         Ok(Some(Fetched { batches: fetched.batches.clone(), filter: None, memory: None, ..*fetched }))
