@@ -62,7 +62,7 @@ x-frontend-environment: &frontend-environment
   CARNAX_KAFKA_LISTEN: 0.0.0.0:9092
   CARNAX_KAFKA_EXTERNAL_LISTEN: 0.0.0.0:9094
   CARNAX_KAFKA_EXTERNAL_ADVERTISE: frontends:9094
-  # The ports are published only on this machine. `tokens` also requires CARNAX_ADMIN_TOKEN at the nodes: docs/security/tokens.md.
+  # The ports are published only on this machine. They are open until the first token is created: docs/security/tokens.md.
   CARNAX_ACCESS: open-to-the-network
   CARNAX_METADATA: *nodes
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"

@@ -19,11 +19,8 @@ if [ "$1" = dev ]; then
   export CARNAX_KAFKA_ADVERTISE="${CARNAX_KAFKA_ADVERTISE:-127.0.0.1:${CARNAX_KAFKA_LISTEN##*:}}"
   export CARNAX_PLAINTEXT_BETWEEN_MACHINES="${CARNAX_PLAINTEXT_BETWEEN_MACHINES:-true}"
 
-  # The volume remembers the choice, so that a start without the variable does not open its records.
-  marker=/var/lib/carnax/tokens-required
-  if [ -n "${CARNAX_ADMIN_TOKEN+set}" ]; then
-    touch $marker || echo "warning: a later start without CARNAX_ADMIN_TOKEN will accept every request" >&2
-  elif [ ! -e $marker ]; then
+  # The server is open only until its volume has a token.
+  if [ -z "${CARNAX_ADMIN_TOKEN+set}" ]; then
     export CARNAX_ACCESS="${CARNAX_ACCESS:-open-to-the-network}"
   fi
 fi

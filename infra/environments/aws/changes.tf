@@ -50,6 +50,7 @@ locals {
       for name, is_set in {
         client_cidrs           = length(var.client_cidrs) > 0
         frontend_instance_type = var.frontend_instance_type != null
+        frontend_plaintext     = var.frontend_plaintext
         frontend_size_max      = var.frontend_size_max != 6
         frontend_size_min      = var.frontend_size_min != 2
         frontend_tls           = var.frontend_tls != null

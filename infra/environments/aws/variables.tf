@@ -167,6 +167,10 @@ variable "frontend_service" {
   description = "Whether to run frontends on instances behind a load balancer, in addition to the functions."
   type        = bool
   default     = false
+  validation {
+    condition     = !var.frontend_service || var.frontend_tls != null || var.frontend_plaintext
+    error_message = "Without a certificate, tokens and records would cross the network unencrypted. Set frontend_tls, or frontend_plaintext = true."
+  }
 }
 
 variable "frontend_instance_type" {
@@ -244,6 +248,12 @@ variable "frontend_tls" {
   description = "A certificate in ACM, and a name in it that you point at the load balancer. The HTTP API then uses TLS on port 443 instead of port 8080."
   type        = object({ certificate_arn = string, host = string })
   default     = null
+}
+
+variable "frontend_plaintext" {
+  description = "Whether the load balancer of `frontend_service` may serve HTTP without TLS."
+  type        = bool
+  default     = false
 }
 
 variable "workers" {

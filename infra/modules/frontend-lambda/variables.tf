@@ -162,7 +162,7 @@ variable "ingest" {
 variable "access" {
   description = <<-TEXT
     tokens: requests need an access token. iam: the IAM caller is the principal, and needs ACLs unless it is in `iam_admins`. open-to-the-network:
-    every caller of the function URL has all permissions. The default is tokens, or open-to-the-network with AWS_IAM.
+    IAM callers have all permissions, and so have anonymous ones until the cluster has a token. The default is tokens, or open-to-the-network with AWS_IAM.
   TEXT
   type        = string
   default     = null

@@ -78,7 +78,7 @@ variable "ingest_dead_letter_arns" {
 }
 
 variable "access" {
-  description = "tokens: requests need an access token. open-to-the-network: every client that reaches the frontends has all permissions."
+  description = "tokens: requests need an access token. open-to-the-network: every client has all permissions until the cluster has a token."
   type        = string
   default     = "tokens"
   validation {

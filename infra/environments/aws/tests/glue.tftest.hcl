@@ -54,8 +54,9 @@ run "other_writers_are_added_also_without_glue" {
   command = plan
 
   variables {
-    frontend_service = true
-    table_writers    = ["arn:aws:iam::111111111111:role/west/follower"]
+    frontend_service   = true
+    frontend_plaintext = true
+    table_writers      = ["arn:aws:iam::111111111111:role/west/follower"]
   }
 
   assert {

@@ -10,11 +10,12 @@ mock_provider "aws" {
 }
 
 variables {
-  region           = "us-east-1"
-  bucket           = "test"
-  carnax_version   = "1"
-  lambda_zip       = "main.tf"
-  frontend_service = true
+  region             = "us-east-1"
+  bucket             = "test"
+  carnax_version     = "1"
+  lambda_zip         = "main.tf"
+  frontend_service   = true
+  frontend_plaintext = true
 }
 
 run "the_default_changes_no_setting" {
