@@ -26,6 +26,7 @@ lint_python() {
     # As in testing/serverless/run.sh.
     others=
     [[ $folder != testing/serverless ]] || others=testing/sdks:testing/faults
+    [[ $folder != testing/access ]] || others=testing/identity
     [[ $folder != testing/deployments ]] || others=infra/deploy
     [[ $folder != testing/shapes ]] || others=testing/tables
     [[ $folder != testing/truth ]] || others=testing/serverless:testing/faults

@@ -193,6 +193,15 @@ def test_identity(case: str) -> None:
     run("testing/identity/run.sh", *case.split())
 
 
+@cases("current", long=["0.7"])
+def test_access(case: str) -> None:
+    """Sends every request as strangers, web pages and the advised tokens; with --long, checks that this finds the faults of version 0.7."""
+    need_modules(*KAFKA_CLIENTS)
+    need_programs("chromedriver", "ss")
+    faulty = [] if case == "current" else ["--faulty", released_servers(case)]
+    run("env", "PYTHONPATH=testing:testing/identity", "python3", "testing/access/main.py", PROGRAMS, *faulty)
+
+
 @cases("--seed 1", long=[f"--seed {seed} --rounds 8" for seed in [2, 3, 4]])
 def test_access_over_time(case: str) -> None:
     """Changes access while it is in use, and compares two clusters that differ only in their records."""
