@@ -1,26 +1,32 @@
 //! A metadata node and a frontend in this process.
 
+mod network;
 mod storage;
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use carnax::Client;
+use carnax_core::metadata::ClusterStatus;
 use carnax_frontend::{AccessRule, CorsSettings, HttpsSettings, KafkaSettings, MirrorSettings};
 use carnax_metadata_node::{ADMIN_TOKEN_VARIABLE, Disk};
 use carnax_object_store::ObjectStore;
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
-use carnax_platform::network::{TcpNetwork, is_loopback};
+use carnax_platform::network::{Network, is_loopback};
 use carnax_sqs::SqsQueues;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
+use self::network::{EmbeddedNetwork, NODE_ADDRESS, NODE_HTTP_ADDRESS};
+
+pub(crate) use network::NodeSocket;
 pub(crate) use storage::Storage;
 
 /// Short, because a single node has no other candidate.
@@ -28,12 +34,14 @@ const ELECTION: Duration = Duration::from_millis(300);
 /// Small, because the operating system caches the files of the folder anyway.
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const ANY_LOOPBACK_PORT: &str = "127.0.0.1:0";
 
 pub(crate) struct Embedded {
     kafka: Option<SocketAddr>,
     frontend: Server,
     node: Server,
+    socket: AbortOnDropHandle<()>,
 }
 
 /// Where the frontend listens, which requests it accepts, and the few settings of its metadata node.
@@ -96,16 +104,16 @@ impl Embedded {
             "--identity needs an administrator who grants permissions: set {ADMIN_TOKEN_VARIABLE} to a new token (carnax_<id>_<secret>)"
         );
         storage.check().await?;
-        let has_admin_token = settings.admin_token.is_some();
-        let (mut node, node_http) = start_node(settings, &storage.store).await?;
-        // An earlier frontend could cache that the cluster has no tokens, and so refuse this one and admit everyone else.
-        if has_admin_token {
-            wait_until_ready(node_http, async { stop_reason((&mut node.task).await) }).await?;
+        let network = Arc::new(EmbeddedNetwork::default());
+        let mut node = start_node(settings, &storage.store, &network).await?;
+        tokio::select! {
+            () = wait_until_ready(&network) => {}
+            stopped = &mut node.task => return Err(stop_reason(stopped)),
         }
-        let (frontend, kafka) = start_frontend(options, node.address, storage).await?;
-        let mut embedded = Self { kafka, frontend, node };
-        wait_until_ready(node_http, embedded.failure()).await?;
-        Ok(embedded)
+
+        let socket = AbortOnDropHandle::new(tokio::spawn(serve_socket(Arc::clone(&network))));
+        let (frontend, kafka) = start_frontend(options, network, storage).await?;
+        Ok(Self { kafka, frontend, node, socket })
     }
 
     /// The HTTP address of the frontend.
@@ -129,6 +137,7 @@ impl Embedded {
 
     /// Completes the accepted requests and stops. The frontend stops first, because it still needs the metadata node.
     pub(crate) async fn stop(self) -> Result<()> {
+        self.socket.abort();
         self.frontend.shutdown.cancel();
         self.frontend.task.await??;
         self.node.shutdown.cancel();
@@ -136,55 +145,69 @@ impl Embedded {
     }
 }
 
-/// Waits until the metadata node serves requests. It listens before it opens its log, which can fail.
-async fn wait_until_ready(node_http: SocketAddr, failure: impl Future<Output = anyhow::Error>) -> Result<()> {
-    let node = Client::builder()
-        .endpoints([format!("http://{node_http}")])
-        .operation_timeout(READY_TIMEOUT)
-        .build()?;
-    let admin = node.admin();
-    tokio::select! {
-        ready = admin.ready() => {
+/// Waits until the metadata node serves requests. An earlier frontend could cache that the cluster has no tokens yet.
+async fn wait_until_ready(network: &EmbeddedNetwork) {
+    let deadline = Instant::now() + READY_TIMEOUT;
+    while let Err(error) = ask_node(network, "/readyz").await {
+        if Instant::now() >= deadline {
             // Records can still be read, for example if the disk is full.
-            if let Err(error) = ready {
-                tracing::warn!(error = &error as &dyn Error, "metadata node is not ready");
-            }
-            Ok(())
+            return tracing::warn!(%error, "metadata node is not ready");
         }
-        error = failure => Err(error),
+        tokio::time::sleep(READY_POLL_INTERVAL).await;
+    }
+}
+
+/// The body of a successful response of the node's HTTP API.
+async fn ask_node(network: &EmbeddedNetwork, path: &str) -> Result<String> {
+    let mut connection = network.connect(NODE_HTTP_ADDRESS).await?;
+    connection.write_all(format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n\r\n").as_bytes()).await?;
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await?;
+
+    let (head, body) = response.split_once("\r\n\r\n").context("incomplete response")?;
+    ensure!(head.starts_with("HTTP/1.0 200"), "{body}");
+    Ok(body.to_owned())
+}
+
+async fn serve_socket(network: Arc<EmbeddedNetwork>) {
+    let served = async {
+        let status: ClusterStatus = serde_json::from_str(&ask_node(&network, "/v1/cluster").await?)?;
+        let cluster = status.cluster.context("the cluster has no id yet")?;
+        anyhow::Ok(NodeSocket::new(cluster).serve(network).await?)
+    };
+    if let Err(error) = served.await {
+        tracing::warn!(%error, "failed to open the socket for `carnax cluster verify`");
     }
 }
 
 async fn start_node(
     settings: carnax_metadata_node::Settings,
     store: &Arc<dyn ObjectStore>,
-) -> Result<(Server, SocketAddr)> {
+    network: &Arc<EmbeddedNetwork>,
+) -> Result<Server> {
     let components = carnax_metadata_node::Components {
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),
-        network: Arc::new(TcpNetwork),
+        network: Arc::<EmbeddedNetwork>::clone(network),
         object_store: Arc::clone(store),
         queues: Arc::new(SqsQueues::default()),
         disk: Disk::Directory(settings.dir.clone()),
     };
     let (sender, address) = oneshot::channel();
-    let (http_sender, http_address) = oneshot::channel();
     let on_listening = move |addresses: carnax_metadata_node::Listening| {
         let _ = sender.send(addresses.node);
-        let _ = http_sender.send(addresses.http);
     };
     let shutdown = CancellationToken::new();
     let node = Box::pin(carnax_metadata_node::run(settings, components, shutdown.clone(), on_listening));
-    let node = start(shutdown, address, async { node.await.context("metadata node failed") }).await?;
-    Ok((node, http_address.await?))
+    start(shutdown, address, async { node.await.context("metadata node failed") }).await
 }
 
 async fn start_frontend(
     options: FrontendOptions,
-    node: SocketAddr,
+    network: Arc<EmbeddedNetwork>,
     storage: Storage,
 ) -> Result<(Server, Option<SocketAddr>)> {
-    let mut settings = carnax_frontend::Settings::new(vec![node.to_string()], storage.url);
+    let mut settings = carnax_frontend::Settings::new(vec![NODE_ADDRESS.to_owned()], storage.url);
     settings.listen = options.listen;
     settings.kafka.kafka_listen = options.kafka.kafka_listen;
     settings.kafka.kafka_advertise = options.kafka.kafka_advertise;
@@ -200,7 +223,7 @@ async fn start_frontend(
     let components = carnax_frontend::Components {
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),
-        network: Arc::new(TcpNetwork),
+        network,
         object_store: storage.store,
         queues: Arc::new(SqsQueues::default()),
     };

@@ -30,7 +30,7 @@ use carnax_frontend_log::read_cache::ReadCache;
 use carnax_frontend_maintenance::{Maintenance, MaintenanceComponents, run_workers};
 use carnax_frontend_services::ingest::{Ingest, IngestRules, Pollers, queue_url};
 use carnax_frontend_services::{Auditing, Services};
-use carnax_object_store::ObjectStore;
+use carnax_object_store::{ObjectStore, with_stored_key};
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
@@ -229,7 +229,7 @@ impl Frontend {
         health.requests.expect_append_delay(outcomes::append_delay(settings));
         let store = Arc::new(ObservedStore::new(object_store, health.clone()));
         let tls = tls::open(settings, &clock)?;
-        let client = metadata_client(settings, tls.network(Arc::clone(&network)), health.clone())?;
+        let client = metadata_client(settings, tls.network(Arc::clone(&network)), &store, health.clone())?;
         let observed = Arc::clone(&store);
         let bucket = Arc::new(BucketCheck::new(settings, observed, Arc::clone(&client), health.clone()));
         let object_store: Arc<dyn ObjectStore> = Arc::<BucketCheck>::clone(&bucket);
@@ -444,8 +444,10 @@ impl Frontend {
 fn metadata_client(
     settings: &Settings,
     network: Arc<dyn Network>,
+    store: &Arc<ObservedStore>,
     health: Health,
 ) -> Result<Arc<MetadataClient>, RunError> {
+    let network = with_stored_key(network, Arc::<ObservedStore>::clone(store));
     let client = MetadataClient::new(network, &settings.metadata, settings.calls.clone(), health);
     client.map(Arc::new).map_err(RunError::Metadata)
 }

@@ -131,7 +131,8 @@ async fn start(dir: &Path, store: &Arc<dyn ObjectStore>) -> Result<Running> {
     };
     let node = tokio::spawn(Box::pin(run(settings, components, shutdown.clone(), listening)));
     let address = told.await.context("the node listens")?.to_string();
-    let channel = Channel::new(Arc::new(TcpNetwork), &address, &ChannelSettings::default())?;
+    let network = carnax_object_store::with_stored_key(Arc::new(TcpNetwork), Arc::clone(store));
+    let channel = Channel::new(network, &address, &ChannelSettings::default())?;
     Ok(Running { channel, shutdown, node })
 }
 

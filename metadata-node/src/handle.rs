@@ -51,6 +51,7 @@ use crate::local::disk_space::DiskSpace;
 use crate::local::frontends::Frontends;
 use crate::local::group_sessions::GroupSessions;
 use crate::local::job_scan::JobScan;
+use crate::local::known_key::KnownKey;
 use crate::local::mirror_workers::MirrorWorkers;
 use crate::local::old_frontends::OldFrontends;
 use crate::local::queue_quota::QueueQuota;
@@ -84,6 +85,8 @@ struct Inner {
     bucket_address: tokio::sync::OnceCell<String>,
     /// The last mark in the bucket, and when its write began. One write runs at a time.
     last_mark: tokio::sync::Mutex<Option<(u64, Instant)>>,
+    /// Whether a request of the leader to the bucket has failed or is slow.
+    is_bucket_in_doubt: AtomicBool,
     metrics: Metrics,
     disk_space: DiskSpace,
     store_usage: StoreUsage,
@@ -123,6 +126,7 @@ pub(crate) struct HandleParts {
     pub(crate) sessions: GroupSessions,
     pub(crate) frontends: Frontends,
     pub(crate) stamper: Stamper,
+    pub(crate) server_key: Arc<KnownKey>,
     /// The intended number of voters, on the node that has created the cluster.
     pub(crate) bootstrap_voters: Option<u32>,
     pub(crate) cluster: ClusterId,
@@ -157,6 +161,7 @@ impl Handle {
             store,
             bucket_address: tokio::sync::OnceCell::new(),
             last_mark: tokio::sync::Mutex::default(),
+            is_bucket_in_doubt: AtomicBool::default(),
             metrics: Metrics::new(),
             disk_space: DiskSpace::default(),
             store_usage,

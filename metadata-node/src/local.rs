@@ -7,6 +7,7 @@ pub(crate) mod disk_space;
 pub(crate) mod frontends;
 pub(crate) mod group_sessions;
 pub(crate) mod job_scan;
+pub(crate) mod known_key;
 pub(crate) mod log_clock;
 pub(crate) mod mirror_workers;
 pub(crate) mod old_frontends;

@@ -115,19 +115,26 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::concern::DescribeNodeHealth => describe_node_health,
         rpc::concern::ReportAuditDelay => report_audit_delay,
         rpc::concern::ReportClockOffset => report_clock_offset,
+    };
+    let router = queues(cluster(router, handle), handle);
+    let gate = handle.clone();
+    feeds(router.merge(released::router(handle)), handle, shutdown).with_gate(move |call| gate.admit(call))
+}
+
+/// Adds the calls about the nodes and their bucket.
+fn cluster(router: Router, handle: &Handle) -> Router {
+    let router = unary! {
+        router, handle;
         rpc::bucket::MarkBucket => mark_bucket,
+        rpc::bucket::ProbeBucket => probe_bucket,
         rpc::AddNode => add_node,
         rpc::RemoveNode => remove_node,
         rpc::TransferLeadership => transfer_leadership,
         rpc::CheckpointState => checkpoint_state,
         rpc::UpgradeCluster => upgrade_cluster,
     };
-    let status_handle = handle.clone();
-    let router =
-        router.unary(move |_: DescribeCluster| std::future::ready(Ok(status_handle.cluster_status())));
-    let router = queues(router, handle);
-    let gate = handle.clone();
-    feeds(router.merge(released::router(handle)), handle, shutdown).with_gate(move |call| gate.admit(call))
+    let handle = handle.clone();
+    router.unary(move |_: DescribeCluster| std::future::ready(Ok(handle.cluster_status())))
 }
 
 /// Adds the calls of queues that have a handler.

@@ -12,9 +12,9 @@ use carnax_metadata_raft::{OpenError, RaftNode, RaftSettings};
 use carnax_object_store::ObjectStore;
 use carnax_platform::network::{Listener, Network};
 use carnax_platform::rpc;
-use carnax_platform::tls::TlsError;
+use carnax_platform::tls::{KeyNetwork, TlsError};
 use carnax_sqs::Queues;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -24,6 +24,7 @@ use crate::handle::{Handle, HandleParts};
 use crate::http::{self, Joined};
 use crate::local::frontends::Frontends;
 use crate::local::group_sessions::GroupSessions;
+use crate::local::known_key::KnownKey;
 use crate::stamper::Stamper;
 use crate::startup::bootstrap::{self, BootstrapError};
 use crate::startup::components::Components;
@@ -35,10 +36,11 @@ use crate::tasks::disk_monitor::DiskMonitor;
 use crate::tasks::duties::{Duties, voters_wanted};
 use crate::tasks::flush::Flush;
 use crate::tasks::incarnation_check::IncarnationCheck;
+use crate::tasks::key_keeper::KeyKeeper;
 use crate::tasks::start_check::{self, Attempt, StartCheck};
 use crate::tasks::{
-    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, page_in, queue_losses,
-    queue_wakeups, retention, transactions, usage_reporter,
+    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, hand_over, page_in,
+    queue_losses, queue_wakeups, retention, transactions, usage_reporter,
 };
 use crate::tls;
 
@@ -179,6 +181,8 @@ struct Node {
     backup: Result<Backup, BackupOff>,
     incarnation_check: IncarnationCheck,
     flush: Flush,
+    /// `None` if the network needs no key.
+    key_keeper: Option<KeyKeeper>,
     store: Arc<dyn ObjectStore>,
 }
 
@@ -187,8 +191,21 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
     if components.disk.is_half_restored()? {
         return Err(RunError::HalfRestored);
     }
+    let server_key = Arc::new(KnownKey::default());
+    let needs_key = !components.network.admits_only_members();
+    let network = KeyNetwork::wrap(Arc::clone(&components.network), Arc::<KnownKey>::clone(&server_key));
+    let components = &Components { network, ..components.clone() };
+
     let disk = components.disk.id(&*components.entropy)?;
-    let identity = identity(settings, components, advertised, disk).await?;
+    let new_node = NewNode {
+        components,
+        bootstrap: &settings.bootstrap,
+        advertised,
+        disk,
+        level_max: settings.level_max(),
+        server_key: needs_key.then_some(&server_key),
+    };
+    let identity = identity(&new_node).await?;
     let cluster = identity.cluster;
     let incarnation = identity.incarnation;
     let store = &components.object_store;
@@ -206,6 +223,7 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
         sessions: GroupSessions::new(Arc::clone(&components.clock)),
         frontends: Frontends::new(Arc::clone(&components.clock)),
         stamper,
+        server_key,
         bootstrap_voters: identity.bootstrap.as_ref().map(voters_wanted),
         cluster,
         incarnation,
@@ -215,6 +233,9 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
         has_admin_token: settings.admin_token.is_some(),
     };
     let handle = Handle::new(parts, Arc::clone(store));
+    let keep_key =
+        || KeyKeeper::start(handle.clone(), components.disk.clone(), Arc::clone(&components.entropy));
+    let key_keeper = OptionFuture::from(needs_key.then(keep_key)).await;
     let start_check = StartCheck {
         handle: handle.clone(),
         vault: vault.clone(),
@@ -251,7 +272,6 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
             handle: handle.clone(),
             disk: components.disk.clone(),
             free_min: settings.disk_free_min,
-            network: Arc::clone(&components.network),
         },
         network: Arc::clone(&components.network),
         queues: Arc::clone(&components.queues),
@@ -263,25 +283,20 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
             store: Arc::clone(store),
             entropy: Arc::clone(&components.entropy),
         },
+        key_keeper,
         store: Arc::clone(store),
         handle,
     })
 }
 
 /// The identity of this disk. A node without one creates or joins the cluster.
-async fn identity(
-    settings: &Settings,
-    components: &Components,
-    advertised: &str,
-    disk: u128,
-) -> Result<Identity, RunError> {
-    if let Some(identity) = components.disk.identity()? {
+async fn identity(node: &NewNode<'_>) -> Result<Identity, RunError> {
+    let disk = &node.components.disk;
+    if let Some(identity) = disk.identity()? {
         return Ok(identity);
     }
-    let bootstrap = &settings.bootstrap;
-    let node = NewNode { components, bootstrap, advertised, disk, level_max: settings.level_max() };
     let identity = node.identity().await?;
-    components.disk.assign(&identity)?;
+    disk.assign(&identity)?;
     Ok(identity)
 }
 
@@ -313,15 +328,25 @@ async fn open(
     Ok(RaftNode::open(raft, components).await?)
 }
 
-async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationToken) -> Result<(), RunError> {
+async fn serve(
+    node: Node,
+    mut listener: Box<dyn Listener>,
+    shutdown: CancellationToken,
+) -> Result<(), RunError> {
     let handle = node.handle;
     let raft = handle.raft().clone();
     let stop = CancellationToken::new();
     let tasks = TaskTracker::new();
+    if let Some(keeper) = node.key_keeper {
+        listener = KeyNetwork::listener(listener, handle.server_key_source());
+        tasks.spawn(keeper.run(stop.clone()));
+    }
+
     // Measure before the first proposal, in case the disk is already full.
     node.disk_monitor.measure().await;
     let start_check = tasks.spawn(node.start_check.run(node.first_attempt, stop.clone()));
     tasks.spawn(node.disk_monitor.run(stop.clone()));
+    tasks.spawn(hand_over::run(handle.clone(), Arc::clone(&node.network), stop.clone()));
     tasks.spawn(clocks::run(handle.clone(), stop.clone()));
     tasks.spawn(node.duties.run(stop.clone()));
     tasks.spawn(node.address_reporter.run(stop.clone()));

@@ -1,5 +1,6 @@
 //! `carnax doctor`: checks all parts that a record passes through, and states what to do about each failure.
 
+mod access;
 mod findings;
 mod lifecycle;
 mod production;
@@ -41,6 +42,8 @@ const START_FRONTEND: &str =
     "start a frontend at this address, correct --endpoint, or check the log of the frontend";
 const START_NODES: &str = "start the missing metadata nodes; a majority of the voters must run and reach each other, \
     and the frontends must reach them";
+const THROTTLED: &str = "requests are throttled; a gateway or Lambda does that before a frontend can log them. On Lambda, \
+    look at the metric Throttles, and raise the concurrency limit of the function or account, or stop waiting readers";
 /// For each check of an unreachable frontend. A deployment is expected to run.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 const READY_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -132,6 +135,7 @@ impl Doctor {
         }
         if cluster.as_ref().is_ok_and(|cluster| cluster.metadata.leader.is_some()) {
             tables::check(&global.admin_for_diagnosis()?, &mut findings).await?;
+            access::check(global, &mut findings).await?;
         }
         for notice in cluster.iter().flat_map(|cluster| &cluster.notices) {
             let (detail, advice) =
@@ -208,11 +212,17 @@ fn advice_for(error: &RequestError) -> Option<&'static str> {
         START_NODES
     } else if error.is(ErrorCode::ObjectStoreUnavailable) {
         "check the URL, network, credentials and permissions with which this frontend reaches the object store"
+    } else if is_throttled(error) {
+        THROTTLED
     } else if error.is(ErrorCode::Unauthenticated) || error.is(ErrorCode::Forbidden) {
         "set CARNAX_TOKEN to a token that may describe the cluster"
     } else {
         "the frontend is running: check its log"
     })
+}
+
+fn is_throttled(error: &RequestError) -> bool {
+    error.is(ErrorCode::TooManyRequests)
 }
 
 /// Reads the bootstrap document, which every cluster has.
@@ -325,7 +335,10 @@ async fn check_append_and_fetch(
         }
         Err(error) => Err(error).context("cannot create a topic"),
     };
-    let advice = "the checks above show which part is missing; the log of the frontend has details";
+    let mut causes = result.as_ref().err().into_iter().flat_map(anyhow::Error::chain);
+    let is_throttled = causes.any(|cause| cause.downcast_ref().is_some_and(is_throttled));
+    let other = "the checks above show which part is missing; the log of the frontend has details";
+    let advice = if is_throttled { THROTTLED } else { other };
     findings.add("append and fetch", result, advice)?;
     if let Some(clock) = clock {
         let advice = "synchronize the clocks of this machine and of the metadata nodes (NTP)";

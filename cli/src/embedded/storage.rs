@@ -11,7 +11,9 @@ use carnax_metadata_node::{
 use carnax_object_store::{ObjectStore, ObjectStoreSettings, ObjectStoreUrl};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
-use carnax_platform::network::TcpNetwork;
+use carnax_platform::private_folder;
+
+use super::network::{EmbeddedNetwork, NODE_ADDRESS, NODE_HTTP_ADDRESS};
 
 pub(crate) struct Storage {
     dir: PathBuf,
@@ -25,7 +27,9 @@ impl Storage {
     /// Keeps everything in `dir`.
     pub(crate) async fn in_folder(dir: &Path) -> Result<Self> {
         let objects = dir.join("objects");
-        std::fs::create_dir_all(&objects).with_context(|| format!("cannot create {}", objects.display()))?;
+        for folder in [dir, &objects] {
+            private_folder::create(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        }
         let url = ObjectStoreUrl::Folder(objects.canonicalize()?);
         let store = carnax_object_store::open(&url, &ObjectStoreSettings::default()).await?;
         Ok(Self { dir: dir.to_owned(), url, store, is_separate: false })
@@ -38,6 +42,9 @@ impl Storage {
 
     pub(super) fn node_settings(&self) -> carnax_metadata_node::Settings {
         let mut settings = carnax_metadata_node::Settings::local(self.dir.join("metadata"), self.url.clone());
+        settings.node_listen = NODE_ADDRESS.to_owned();
+        settings.bootstrap = vec![NODE_ADDRESS.to_owned()];
+        settings.http_listen = NODE_HTTP_ADDRESS.to_owned();
         if self.is_separate {
             settings.backup = BackupSettings { backup: BackupMode::On, at_shutdown: true, ..settings.backup };
         }
@@ -93,7 +100,7 @@ impl Storage {
                 &settings,
                 options,
                 &components,
-                Arc::new(TcpNetwork),
+                Arc::new(EmbeddedNetwork::default()),
             ))
             .await
             .map_err(explain)

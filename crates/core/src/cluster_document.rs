@@ -1,5 +1,7 @@
 //! JSON documents under `cluster/` in the bucket.
 
+use std::fmt;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +31,25 @@ pub struct IncarnationDocument {
 pub struct Former {
     pub cluster: ClusterId,
     pub incarnation: Incarnation,
+}
+
+/// [`cluster/server-key.json`](crate::object_key::SERVER_KEY). Each metadata node has a copy in its folder.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyDocument {
+    /// [`FORMAT_VERSION`].
+    pub format_version: u32,
+    /// A restored cluster has another id, and replaces the key.
+    pub cluster: ClusterId,
+    /// The seed of an Ed25519 key pair.
+    pub secret: [u8; 32],
+    /// Whether the cluster has reached level 17, so that all its servers can prove the key.
+    pub is_required: bool,
+}
+
+impl fmt::Debug for KeyDocument {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyDocument").field("cluster", &self.cluster).finish_non_exhaustive()
+    }
 }
 
 /// A document that cannot be parsed or has an unknown version.

@@ -35,6 +35,8 @@ pub use table::{TABLES, parse_table_file, table_folder, table_metadata};
 pub const BOOTSTRAP: &str = "cluster/bootstrap.json";
 /// The document with the current incarnation.
 pub const INCARNATION: &str = "cluster/incarnation";
+/// The document with the key that servers without certificates prove to each other.
+pub const SERVER_KEY: &str = "cluster/server-key.json";
 
 /// Number of prefixes over which segments are spread.
 pub const SEGMENT_FOLDERS: u32 = 256;

@@ -14,7 +14,7 @@
 //! large reads and uploads.
 //!
 //! Invariants: the crate has no knowledge of segments, topics or offsets. [`ObjectStore::put_if_absent`] never changes
-//! an existing object, and no partial object is visible. Nothing is cached. There is no background work, so an idle
+//! an existing object, and no partial object is visible. No store caches anything. There is no background work, so an idle
 //! store causes no cost.
 //!
 //! Design: `docs/dev/design/object-stores.md`.
@@ -39,6 +39,7 @@ mod remote;
 mod requests;
 mod s3;
 mod store;
+mod stored_key;
 mod url;
 mod verb;
 mod version;
@@ -60,6 +61,7 @@ pub use store::{
     DELETE_BATCH_KEYS_MAX, DelegatedRead, GetRange, HedgeCounts, LIST_PAGE_KEYS_MAX, ListPage, ListedObject,
     ObjectHead, ObjectStore, StoreFuture,
 };
+pub use stored_key::{read_server_key, with_stored_key};
 pub use url::{Cloud, InvalidObjectStoreUrl, ObjectStoreUrl};
 pub use verb::Verb;
 pub use version::{NoncurrentVersions, Version};

@@ -18,6 +18,7 @@ pub mod metrics;
 pub mod network;
 pub mod open_files;
 pub mod outbound;
+pub mod private_folder;
 pub mod process_metrics;
 pub mod quantity;
 pub mod requests;

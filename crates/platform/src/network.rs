@@ -1,5 +1,7 @@
 //! Network connections.
 
+mod memory;
+
 use std::any::Any;
 use std::fmt::Debug;
 use std::io;
@@ -12,6 +14,11 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
+pub use memory::MemoryNetwork;
+
+/// The host of a server that has no port, because its callers are in its own process.
+pub const IN_PROCESS: &str = "in-process";
+
 /// Opens and accepts connections. A trait, so that simulations can drop, delay and cut them.
 ///
 /// Addresses have the form `host:port`. Host names are resolved for each connection.
@@ -22,6 +29,11 @@ pub trait Network: Debug + Send + Sync + 'static {
 
     /// Starts to listen. Connections are queued even before the first [`Listener::accept`].
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
+
+    /// Whether only the servers of the cluster can use its connections. Otherwise they prove a [key](crate::tls::ServerKey).
+    fn admits_only_members(&self) -> bool {
+        false
+    }
 }
 
 /// Accepts connections at an address.
@@ -43,6 +55,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Duplex for T {}
 pub enum Peer {
     /// Not authenticated by TLS. Access control is based on tokens, or on the network.
     Anyone,
+    /// A caller that was expected to prove the server key, and has not.
+    WithoutKey,
     /// A member of the cluster, authenticated by its certificate.
     Member(Roles),
 }
@@ -138,12 +152,12 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// Whether an address (`host:port`) is only reachable from this machine: a loopback IP address or `localhost`.
+/// Whether an address (`host:port`) is only reachable from this machine: a loopback IP address, `localhost` or [`IN_PROCESS`].
 pub fn is_loopback(address: &str) -> bool {
     if let Ok(address) = address.parse::<SocketAddr>() {
         return address.ip().is_loopback();
     }
-    address.rsplit_once(':').is_some_and(|(host, _)| host == "localhost")
+    address.rsplit_once(':').is_some_and(|(host, _)| host == "localhost" || host == IN_PROCESS)
 }
 
 /// TCP sockets of the operating system, without Nagle's algorithm.

@@ -5,7 +5,7 @@
 //! have been executed.
 //!
 //! Each call defines the roles that can make it. With TLS, the server rejects other callers before it reads the
-//! request; without certificates, all callers are trusted.
+//! request. Without certificates, a caller with the [server key](crate::tls::ServerKey) has all roles.
 //!
 //! ```text
 //! path      /carnax.v1/<name of the call>

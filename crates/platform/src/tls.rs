@@ -12,6 +12,8 @@
 //! name of the server; servers require either name of the client. The [RPC router](crate::rpc::Router) checks the role
 //! for each call.
 //!
+//! Servers without certificates prove a [`ServerKey`] instead, through a [`KeyNetwork`].
+//!
 //! Invariants: connections are returned only after their handshake. Handshakes run concurrently with a timeout, and a
 //! failed one does not affect other connections. Invalid files never replace valid certificates. Keys never appear in
 //! logs, errors or `Debug` output.
@@ -28,6 +30,7 @@ mod metrics;
 mod possession;
 mod roles;
 mod server;
+mod server_key;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -43,6 +46,7 @@ pub use loaded::{HttpVersions, TlsStatus};
 pub use metrics::{TlsMetricNames, TlsMetrics};
 pub use roles::{InvalidClusterName, Roles, TlsClusterName};
 pub use server::ServerTls;
+pub use server_key::{KeyNetwork, KeySource, ServerKey};
 pub use settings::{ClusterTlsSettings, IncompleteTls, PlaintextRefused, TlsFiles};
 
 /// Certificates are missing or invalid.

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use carnax_platform::network::{Connection, Listener, Network, TcpNetwork};
-use carnax_test_support::MemoryNetwork;
+use carnax_platform::network::{Connection, Listener, MemoryNetwork, Network, TcpNetwork};
 use futures::future::BoxFuture;
 use http::Uri;
 use http_body_util::Full;

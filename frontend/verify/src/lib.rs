@@ -160,6 +160,7 @@ fn verify_boxed<'a>(
     Box::pin(async move {
         let calls =
             CallSettings { deadline: CALL_TIMEOUT, try_timeout: TRY_TIMEOUT, topic_cache: CALL_TIMEOUT };
+        let network = carnax_object_store::with_stored_key(network, Arc::clone(&object_store));
         let client = MetadataClient::new(network, &settings.metadata, calls, Health::default())
             .map_err(VerifyError::Addresses)?;
         let first = manifests(&client, SegmentNumber(0), false).await?;

@@ -2,12 +2,15 @@
 //!
 //! Design: `docs/dev/design/bucket-identity.md`.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use bytes::Bytes;
 use carnax_core::cluster_document::{self, BYTES_MAX, FORMAT_VERSION};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStoreError, address};
-use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
+use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks, ProbeBucket};
 use carnax_rpc::concern::{Concern, Kind};
 use tokio::time::Instant;
 
@@ -16,10 +19,45 @@ use crate::startup::bootstrap::{self, BootstrapDocument, BootstrapError};
 
 /// A frontend must find its mark although later ones follow.
 const MARKS_KEPT: usize = 256;
+/// After this time, a mark raises a doubt about the bucket. Its caller may give up before it fails.
+const SLOW_MARK: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// Concurrent requests share a write. Dropping the future can leave a mark that no frontend asks for.
     pub(crate) async fn mark_bucket(&self, request: MarkBucket) -> Result<BucketMarked, Problem> {
+        let mut marking = Box::pin(self.mark(request));
+        let marked = match tokio::time::timeout(SLOW_MARK, &mut marking).await {
+            Ok(marked) => marked,
+            Err(_) => {
+                self.doubt_bucket();
+                marking.await
+            }
+        };
+        if marked.as_ref().is_err_and(|problem| problem.code == ErrorCode::ObjectStoreUnavailable) {
+            self.doubt_bucket();
+        }
+        marked
+    }
+
+    /// Fails unless this node can read and write the bucket of its cluster. It changes no object.
+    pub(crate) async fn probe_bucket(&self, _: ProbeBucket) -> Result<(), Problem> {
+        self.check_identity().await.map_err(unmarked)?;
+        match self.store().put_if_absent(MARKS, encode(Vec::new()).into()).await {
+            Ok(()) | Err(ObjectStoreError::AlreadyExists { .. }) => Ok(()),
+            Err(error) => Err(unmarked(error.into())),
+        }
+    }
+
+    /// Makes a leader check whether [another node should lead](crate::tasks::hand_over).
+    pub(crate) fn doubt_bucket(&self) {
+        self.0.is_bucket_in_doubt.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_bucket_doubt(&self) -> bool {
+        self.0.is_bucket_in_doubt.swap(false, Ordering::Relaxed)
+    }
+
+    async fn mark(&self, request: MarkBucket) -> Result<BucketMarked, Problem> {
         let known = self.0.bucket_address.get_or_try_init(|| address(self.store(), &self.0.parts.location));
         let location = known.await.map_err(|error| unmarked(error.into()))?.clone();
         if request.unless_at.as_ref() == Some(&location) {
@@ -81,11 +119,14 @@ impl Handle {
         let earlier = earlier.into_iter().flat_map(|document| document.marks);
         let marks = std::iter::once(mark).chain(earlier).take(MARKS_KEPT).collect();
 
-        let bytes = serde_json::to_vec(&Marks { format_version: FORMAT_VERSION, marks })
-            .expect("the document is plain data");
-        self.store().compare_and_swap(MARKS, version, Bytes::from(bytes)).await?;
+        self.store().compare_and_swap(MARKS, version, encode(marks)).await?;
         Ok(mark)
     }
+}
+
+fn encode(marks: Vec<u64>) -> Bytes {
+    let document = Marks { format_version: FORMAT_VERSION, marks };
+    serde_json::to_vec(&document).expect("the document is plain data").into()
 }
 
 fn unmarked(error: BootstrapError) -> Problem {

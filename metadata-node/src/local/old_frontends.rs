@@ -88,11 +88,13 @@ fn revealed_by(call: &str, cluster: FeatureLevel) -> Option<FeatureLevel> {
 
 #[cfg(test)]
 mod tests {
+    use carnax_platform::network::Peer;
+
     use super::*;
 
     fn call<'a>(name: &'a str, level: Option<u32>, address: &'a Arc<SocketAddr>) -> Incoming<'a> {
         let callers = if name == "DescribeCluster" { Callers::All } else { Callers::Frontends };
-        Incoming { name, callers, level, address: Some(address) }
+        Incoming { name, callers, peer: Peer::Anyone, level, address: Some(address) }
     }
 
     #[test]
@@ -124,8 +126,13 @@ mod tests {
     #[test]
     fn a_relayed_call_is_remembered_by_its_time_instead_of_its_connection() {
         let mut frontends = OldFrontends::default();
-        let relayed =
-            Incoming { name: "CommitSegments", callers: Callers::Frontends, level: Some(15), address: None };
+        let relayed = Incoming {
+            name: "CommitSegments",
+            callers: Callers::Frontends,
+            peer: Peer::Anyone,
+            level: Some(15),
+            address: None,
+        };
         let now = Duration::from_secs(7);
 
         assert_eq!(frontends.level_of(relayed, FeatureLevel(15), now), Some(FeatureLevel(15)));

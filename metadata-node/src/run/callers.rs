@@ -46,9 +46,10 @@ enum Outcome {
 /// The expected outcome, independent of the rules in the code.
 fn expected(path: &str, caller: &str) -> Outcome {
     let name = path.rsplit('/').next().unwrap();
-    let of_nodes = name.starts_with("Raft")
-        || ["AddNode", "DescribeCluster", "DescribeNodeHealth", "ReportUsage"].contains(&name);
-    let of_frontends = !name.starts_with("Raft");
+    let only_of_nodes = name.starts_with("Raft") || name == "ProbeBucket";
+    let of_nodes =
+        only_of_nodes || ["AddNode", "DescribeCluster", "DescribeNodeHealth", "ReportUsage"].contains(&name);
+    let of_frontends = !only_of_nodes;
     match caller {
         "node" if of_nodes => Outcome::Handled,
         "frontend" if of_frontends => Outcome::Handled,

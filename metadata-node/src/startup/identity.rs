@@ -4,6 +4,7 @@
 //! DIR/disk.json        a random number that identifies the disk, written before anything else; once the log
 //!                      exists, also a checksum of this number and the identity
 //! DIR/node.json        the node's id, written when the cluster has assigned it
+//! DIR/server-key.json  a copy of the key that servers without certificates prove
 //! DIR/raft/…           log and snapshots
 //! DIR/restoring.json   present while a restore is incomplete; the next run deletes the files above
 //! DIR/outdated.json    only from version 0.6: the last entry of the log when the node found the backup ahead of it
@@ -15,15 +16,18 @@
 //! Design: `docs/dev/design/node-storage.md`.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use carnax_core::checksum::crc32c;
+use carnax_core::cluster_document::KeyDocument;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId};
 use carnax_metadata_raft::{MemoryDisk, REPLACE_DISK, Storage};
 use carnax_platform::entropy::Entropy;
+use carnax_platform::private_folder;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +35,7 @@ use crate::startup::bootstrap::BootstrapDocument;
 
 const DISK: &str = "disk.json";
 const NODE: &str = "node.json";
+const SERVER_KEY: &str = "server-key.json";
 const RAFT: &str = "raft";
 const LOG: &str = "raft/log";
 /// Exists on a new file system.
@@ -215,10 +220,21 @@ impl Disk {
     pub(crate) fn assign(&self, identity: &Identity) -> Result<(), IdentityError> {
         if let Self::Directory(dir) = self {
             let made = std::fs::create_dir_all(dir.join(LOG));
+            // The folder of the node may be a volume that all users can enter.
+            let made =
+                made.and_then(|()| std::fs::set_permissions(dir.join(RAFT), Permissions::from_mode(0o700)));
             let made = made.and_then(|()| File::open(dir.join(RAFT))?.sync_all());
             made.map_err(|source| IdentityError::Io { file: LOG, dir: dir.clone(), source })?;
         }
         self.write(NODE, identity)
+    }
+
+    pub(crate) fn server_key(&self) -> Result<Option<KeyDocument>, IdentityError> {
+        self.read(SERVER_KEY)
+    }
+
+    pub(crate) fn save_server_key(&self, document: &KeyDocument) -> Result<(), IdentityError> {
+        self.write(SERVER_KEY, document)
     }
 
     /// Whether the disk is empty, or contains an incomplete restore.
@@ -347,9 +363,9 @@ fn has_log_files(dir: &Path) -> io::Result<bool> {
 /// Writes a temporary file and renames it, with an fsync of both file and folder: after a crash, the file is complete
 /// or absent.
 fn write_durably(dir: &Path, file: &str, bytes: &[u8]) -> io::Result<()> {
-    std::fs::create_dir_all(dir)?;
+    private_folder::create(dir)?;
     let temporary = dir.join(format!("{file}.tmp"));
-    let mut written = File::create(&temporary)?;
+    let mut written = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     written.write_all(bytes)?;
     written.sync_all()?;
     std::fs::rename(&temporary, dir.join(file))?;

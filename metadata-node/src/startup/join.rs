@@ -12,9 +12,11 @@ use carnax_platform::log_repeated;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_rpc::{AddNode, MembershipChanged};
 
+use crate::local::known_key::KnownKey;
 use crate::startup::bootstrap::{self, BootstrapDocument, BootstrapError, Claim};
 use crate::startup::components::Components;
 use crate::startup::identity::Identity;
+use crate::tasks::key_keeper;
 
 /// The timeout for a call to another node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +30,8 @@ pub(crate) struct NewNode<'a> {
     pub(crate) advertised: &'a str,
     pub(crate) disk: u128,
     pub(crate) level_max: FeatureLevel,
+    /// `None` if the network needs no key.
+    pub(crate) server_key: Option<&'a KnownKey>,
 }
 
 impl NewNode<'_> {
@@ -78,6 +82,10 @@ impl NewNode<'_> {
                 Err(error) => return Err(error),
             }
         }
+        if let Some(known) = self.server_key {
+            let is_required = self.level_max >= FeatureLevel::SERVER_KEY;
+            known.set(key_keeper::generate(document.cluster, &*self.components.entropy, is_required));
+        }
         Ok(Identity {
             cluster: document.cluster,
             incarnation: document.incarnation,
@@ -89,6 +97,13 @@ impl NewNode<'_> {
     /// Asks every known node to add this one, and follows references to the leader. Returns the last failure if none
     /// does.
     async fn join(&self, document: &BootstrapDocument) -> Result<Identity, String> {
+        if let Some(known) = self.server_key {
+            let stored = key_keeper::read(&*self.components.object_store, document.cluster).await;
+            if let (Some(key), _) = stored.map_err(|error| error.to_string())? {
+                known.set(key);
+            }
+        }
+
         let mut addresses: Vec<String> = vec![document.address.clone()];
         addresses.extend(document.voters.iter().chain(self.bootstrap).cloned());
         let mut asked: Vec<String> = Vec::new();

@@ -182,6 +182,7 @@ impl Backup {
                     )) => return superseded,
                     Err(error) => {
                         self.handle.metrics().backup.failures.inc();
+                        self.handle.doubt_bucket();
                         let pause = self.settings.interval().max(RETRY_PAUSE_MIN);
                         let error = anyhow::Error::from(error);
                         log_repeated!(

@@ -10,14 +10,10 @@
 //!
 //! Design: `docs/dev/design/node-storage.md`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_metadata_raft::Member;
 use carnax_platform::log_repeated;
-use carnax_platform::network::Network;
-use carnax_platform::rpc::{Channel, ChannelSettings};
-use carnax_rpc::{DescribeCluster, DiskUsage};
+use carnax_rpc::DiskUsage;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
@@ -25,9 +21,6 @@ use crate::metrics;
 use crate::startup::identity::Disk;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// The timeout for asking another node whether its disk is full.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Measures the disk of one node.
 pub(crate) struct DiskMonitor {
@@ -35,7 +28,6 @@ pub(crate) struct DiskMonitor {
     pub(crate) disk: Disk,
     /// Bytes that must stay free; by default they depend on the size of the disk.
     pub(crate) free_min: Option<u64>,
-    pub(crate) network: Arc<dyn Network>,
 }
 
 impl DiskMonitor {
@@ -43,10 +35,6 @@ impl DiskMonitor {
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         loop {
             self.measure().await;
-            let leads = self.handle.raft().leadership().leads;
-            if leads && self.handle.disk_space().is_full() {
-                self.transfer_leadership().await;
-            }
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 () = tokio::time::sleep(PERIOD) => {}
@@ -80,36 +68,5 @@ impl DiskMonitor {
         metrics.disk.free.set(metrics::signed(space.free));
         metrics.disk.size.set(metrics::signed(space.total));
         metrics.disk.full.set(i64::from(disk_space.is_full()));
-    }
-
-    /// Hands leadership to the voter with the longest log whose disk is not full. Without such a voter, this node keeps
-    /// leading and refuses proposals.
-    async fn transfer_leadership(&self) {
-        let status = self.handle.raft().status();
-        let others = status.members.into_iter().filter(|member| member.voter && member.node != status.node);
-        let mut others: Vec<Member> = others.collect();
-        others.sort_by_key(|member| std::cmp::Reverse(member.matched));
-        for member in others {
-            if !self.has_space(&member).await {
-                continue;
-            }
-            match self.handle.raft().transfer_leadership(Some(member.node), TRANSFER_TIMEOUT).await {
-                Ok(successor) => {
-                    tracing::warn!(%successor, "leadership transferred because the disk is nearly full");
-                    return;
-                }
-                Err(problem) => {
-                    log_repeated!(info, %problem, node = %member.node, "failed to transfer leadership");
-                }
-            }
-        }
-    }
-
-    async fn has_space(&self, member: &Member) -> bool {
-        let settings = ChannelSettings::default();
-        let Ok(channel) = Channel::new(Arc::clone(&self.network), &member.address, &settings) else {
-            return false;
-        };
-        channel.call(DescribeCluster {}, QUERY_TIMEOUT).await.is_ok_and(|status| !status.disk_full)
     }
 }

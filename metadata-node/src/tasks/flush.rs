@@ -77,6 +77,7 @@ impl Flush {
                 let result = if flushed.is_ok() { "done" } else { "failed" };
                 self.handle.metrics().jobs.flushes.with_label_values(&[result]).inc();
                 if let Err(error) = flushed {
+                    self.handle.doubt_bucket();
                     let error = anyhow::Error::from(error);
                     log_repeated!(
                         warn,

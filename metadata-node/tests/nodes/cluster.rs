@@ -13,15 +13,14 @@ use carnax_metadata_node::{
     RestoreOptions, RestoreSettings, Restored, RunError, Settings, Space, restore_with, run,
 };
 use carnax_metadata_raft::{OpenError, OpenLogError};
-use carnax_object_store::{FaultStore, MemoryStore, ObjectStore};
+use carnax_object_store::{FaultStore, MemoryStore, ObjectStore, with_stored_key};
 use carnax_platform::entropy::SystemEntropy;
-use carnax_platform::network::{Network, TcpNetwork};
+use carnax_platform::network::{MemoryNetwork, Network, TcpNetwork};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_platform::tls::ClusterTlsSettings;
 use carnax_rpc::{Call, ClusterStatus, DescribeCluster, NodeRole};
 use carnax_test_support::{
-    DEADLINE, Deadline, Machine, MemoryNetwork, Paused, TestClock, finish, free_address, is_simulated,
-    wait_for_ok,
+    DEADLINE, Deadline, Machine, Paused, TestClock, finish, free_address, is_simulated, wait_for_ok,
 };
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -68,6 +67,8 @@ pub(crate) struct TestNode {
     /// The HTTP address, when the node has started.
     pub(crate) http: Arc<OnceLock<SocketAddr>>,
     pub(crate) dir: TempDir,
+    /// Its own way to the bucket, if that can fail separately.
+    pub(crate) store: Option<Arc<dyn ObjectStore>>,
     clock: Arc<TestClock>,
     /// Used instead of the folder, if set.
     pub(crate) memory: Option<MemoryNodeDisk>,
@@ -105,6 +106,7 @@ impl TestCluster {
             tls: ClusterTlsSettings::default(),
             http: Arc::default(),
             dir: tempfile::tempdir().unwrap(),
+            store: None,
             clock: Arc::default(),
             memory: is_simulated().then(MemoryNodeDisk::default),
             running: None,
@@ -113,6 +115,7 @@ impl TestCluster {
         Self {
             nodes: addresses.iter().map(node).collect(),
             addresses,
+            network: with_stored_key(network(), Arc::clone(&store) as _),
             store,
             backup: BackupSettings::off(),
             log: LogLength::default(),
@@ -121,7 +124,6 @@ impl TestCluster {
             topic_default_durability: None,
             feature_level_max: None,
             queues: Arc::default(),
-            network: network(),
         }
     }
 
@@ -167,7 +169,7 @@ impl TestCluster {
             clock: Arc::clone(&node.clock) as _,
             entropy: Arc::new(SystemEntropy),
             network: Arc::clone(&node.network),
-            object_store: Arc::clone(&self.store) as _,
+            object_store: node.store.clone().unwrap_or_else(|| Arc::clone(&self.store) as _),
             queues: Arc::clone(&self.queues) as _,
             disk: node.disk(),
         };

@@ -5,10 +5,13 @@ use std::net::SocketAddr;
 use carnax_core::access::{Grant, Token};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::quota::Quotas;
+use carnax_metadata_node::BackupSettings;
+use carnax_rpc::backup::RequestBackup;
 use carnax_rpc::{CreateToken, FindToken, ListTokens, RevokeToken, TokenFound, TouchToken};
 use carnax_test_support::{finish, simulate, wait_for_ok, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::backup::frequent_backup;
 use crate::cluster::{TIMEOUT, TestCluster, network};
 
 /// A new cluster counts from 1970 until its nodes agree on the time.
@@ -114,5 +117,42 @@ fn a_changed_configured_token_replaces_the_previous_one() {
         assert!(page.tokens[0].last_used.is_some());
         let last = cluster.call(RevokeToken { id: created.id().clone() }).await.unwrap_err();
         assert_eq!(last.code, ErrorCode::Conflict);
+    });
+}
+
+#[test]
+fn a_revocation_is_in_the_backup_as_soon_as_its_request_says_so() {
+    simulate(async {
+        let rare = BackupSettings { backup_interval_ms: 3_600_000, ..frequent_backup() };
+        let mut cluster = crate::backup::start(1, rare).await;
+        for number in [1, 2] {
+            cluster.call(create(&token(number))).await.unwrap();
+        }
+        cluster.call(RevokeToken { id: token(2).id().clone() }).await.unwrap();
+
+        let needed = cluster.call(RequestBackup {}).await.unwrap().requested;
+        wait_until("the backup", async || cluster.call(RequestBackup {}).await.unwrap().archived >= needed)
+            .await;
+        cluster.kill_node(0);
+        cluster.wipe_disk(0);
+        cluster.restore(0, |_| {}).await.unwrap();
+        cluster.start_all().await;
+        assert!(find(&cluster, &token(1)).await.token.is_some());
+        assert!(find(&cluster, &token(2)).await.token.is_none());
+    });
+}
+
+#[test]
+fn new_configured_secrets_give_access_back_after_the_first_token_is_lost() {
+    simulate(async {
+        let mut cluster = TestCluster::start(1).await;
+        cluster.call(create(&token(1))).await.unwrap();
+        for number in [2, 3] {
+            cluster.stop_node(0).await;
+            cluster.admin_token = Some(token(number));
+            cluster.start_node(0);
+            wait_until("readiness", async || cluster.readiness(0).await.starts_with("HTTP/1.1 200")).await;
+        }
+        until_valid(&cluster, &token(3)).await;
     });
 }

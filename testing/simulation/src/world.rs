@@ -29,6 +29,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct SimulatedNetwork;
 
 impl Network for SimulatedNetwork {
+    fn admits_only_members(&self) -> bool {
+        true
+    }
+
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
             match process::kernel() {

@@ -13,6 +13,7 @@ use carnax_platform::tls::{ClusterTls, ClusterTlsSettings, Part};
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 
+use crate::embedded::NodeSocket;
 use crate::object_store::S3Options;
 use crate::options::GlobalOptions;
 use crate::output::Output;
@@ -50,6 +51,8 @@ pub(crate) struct Verify {
 struct Target {
     metadata: Vec<String>,
     object_store: ObjectStoreUrl,
+    /// The way to the node of `carnax dev`.
+    socket: Option<NodeSocket>,
 }
 
 impl Verify {
@@ -59,9 +62,10 @@ impl Verify {
         let addresses = target.metadata.iter().map(String::as_str);
         self.tls.check_cluster("where metadata nodes listen", addresses)?;
         let tls = ClusterTls::open(&self.tls, Part::Frontend, Arc::new(SystemClock::new()))?;
-        let network: Arc<dyn Network> = match tls {
-            Some(tls) => Arc::new(tls.network(Arc::new(TcpNetwork))),
-            None => Arc::new(TcpNetwork),
+        let network: Arc<dyn Network> = match (target.socket, tls) {
+            (Some(socket), _) => Arc::new(socket),
+            (None, Some(tls)) => Arc::new(tls.network(Arc::new(TcpNetwork))),
+            (None, None) => Arc::new(TcpNetwork),
         };
         let depth = if self.deep {
             Depth::Records
@@ -87,11 +91,11 @@ impl Verify {
     /// Asks a frontend for the addresses that the options do not name.
     async fn target(&self, global: &GlobalOptions) -> anyhow::Result<Target> {
         if let (false, Some(url)) = (self.metadata.is_empty(), &self.object_store) {
-            return Ok(Target { metadata: self.metadata.clone(), object_store: url.clone() });
+            return Ok(Target { metadata: self.metadata.clone(), object_store: url.clone(), socket: None });
         }
         let cluster = global.client()?.admin().cluster().await;
         let cluster = cluster.context("no frontend reachable: use --metadata and --object-store")?;
-        let metadata = if self.metadata.is_empty() {
+        let metadata: Vec<String> = if self.metadata.is_empty() {
             let leader = cluster.metadata.leader;
             let mut nodes = cluster.metadata.nodes;
             nodes.sort_by_key(|node| Some(node.node) != leader);
@@ -107,7 +111,9 @@ impl Verify {
                 .parse()
                 .context("the frontend reports an invalid object store: use --object-store")?,
         };
-        Ok(Target { metadata, object_store })
+        let is_embedded = metadata.iter().any(|address| NodeSocket::is_needed(address));
+        let socket = cluster.metadata.cluster.filter(|_| is_embedded).map(NodeSocket::new);
+        Ok(Target { metadata, object_store, socket })
     }
 }
 

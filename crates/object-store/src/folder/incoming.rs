@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
@@ -26,8 +27,13 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn write(folder: &Path, chunks: &[Bytes], modified: SystemTime) -> io::Result<Self> {
-        let (path, mut file) = create_unique(folder)?;
+    pub(super) fn write(
+        folder: &Path,
+        mode: u32,
+        chunks: &[Bytes],
+        modified: SystemTime,
+    ) -> io::Result<Self> {
+        let (path, mut file) = create_unique(folder, mode)?;
         let mut incoming = Self { path, version: Version::new(""), published: false };
         for chunk in JoinedChunks::new(chunks) {
             file.write_all(&chunk)?;
@@ -48,11 +54,11 @@ impl Drop for Incoming {
     }
 }
 
-fn create_unique(folder: &Path) -> io::Result<(PathBuf, File)> {
+fn create_unique(folder: &Path, mode: u32) -> io::Result<(PathBuf, File)> {
     loop {
         let number = NEXT_INCOMING.fetch_add(1, Ordering::Relaxed);
         let path = folder.join(format!("{}-{number}", std::process::id()));
-        match OpenOptions::new().write(true).create_new(true).open(&path) {
+        match OpenOptions::new().write(true).create_new(true).mode(mode).open(&path) {
             Ok(file) => return Ok((path, file)),
             // Process ids are reused after restarts and in containers that share the folder.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

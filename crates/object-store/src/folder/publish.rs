@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use carnax_core::time::Backoff;
+use carnax_platform::private_folder;
 
 use super::incoming::{Incoming, clean};
 use super::version_of;
@@ -44,6 +45,7 @@ impl Publisher {
         let incoming = own.join("incoming");
         let created: Vec<PathBuf> =
             incoming.ancestors().take_while(|path| !path.is_dir()).map(Path::to_owned).collect();
+        private_folder::create(&root)?;
         fs::create_dir_all(&incoming)?;
         for path in created.iter().filter_map(|path| path.parent()) {
             sync_folder(path)?;
@@ -74,7 +76,8 @@ impl Publisher {
         let before = |error| failed_write(verb, key, error);
         let target = self.root.join(key);
         self.prepare_folder(&target).map_err(before)?;
-        let incoming = Incoming::write(&self.incoming, chunks, SystemTime::now()).map_err(before)?;
+        let incoming =
+            Incoming::write(&self.incoming, file_mode(key), chunks, SystemTime::now()).map_err(before)?;
         match fs::hard_link(&incoming.path, &target) {
             Ok(()) => {
                 self.sync_parent(&target).map_err(|error| unknown(verb, key, &error))?;
@@ -117,7 +120,8 @@ impl Publisher {
         };
         let later = current.modified().map_err(before)? + Duration::from_micros(1);
         let mut incoming =
-            Incoming::write(&self.incoming, chunks, later.max(SystemTime::now())).map_err(before)?;
+            Incoming::write(&self.incoming, file_mode(key), chunks, later.max(SystemTime::now()))
+                .map_err(before)?;
         fs::rename(&incoming.path, &target).map_err(before)?;
         incoming.published = true;
         self.sync_parent(&target).map_err(|error| unknown(verb, key, &error))?;
@@ -276,4 +280,10 @@ fn unknown(verb: Verb, key: &str, error: &io::Error) -> ObjectStoreError {
         key,
         ErrorMessage::shared(format!("failed to sync the folder: {error}")),
     )
+}
+
+/// The permissions of a new object, before the umask. A folder may be open to query engines, but the documents of the cluster
+/// include a secret.
+fn file_mode(key: &str) -> u32 {
+    if key.starts_with("cluster/") { 0o660 } else { 0o666 }
 }

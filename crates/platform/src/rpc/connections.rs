@@ -49,14 +49,16 @@ impl Connections {
     pub(super) fn admit(&self, connection: Connection, address: SocketAddr) -> Option<Admitted> {
         let permit = match connection.peer() {
             Peer::Member(Roles { node: true, .. }) => None,
-            Peer::Member(_) | Peer::Anyone => match Arc::clone(&self.slots).try_acquire_owned() {
-                Ok(slot) => Some(slot),
-                Err(_) => {
-                    self.refused.inc();
-                    tracing::debug!("connection rejected: limit reached");
-                    return None;
+            Peer::Member(_) | Peer::Anyone | Peer::WithoutKey => {
+                match Arc::clone(&self.slots).try_acquire_owned() {
+                    Ok(slot) => Some(slot),
+                    Err(_) => {
+                        self.refused.inc();
+                        tracing::debug!("connection rejected: limit reached");
+                        return None;
+                    }
                 }
-            },
+            }
         };
         self.open.inc();
         let peer = connection.peer();

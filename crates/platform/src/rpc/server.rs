@@ -53,6 +53,7 @@ type Relay = Arc<dyn Fn(&str) -> Option<Channel> + Send + Sync>;
 pub struct Incoming<'a> {
     pub name: &'a str,
     pub callers: Callers,
+    pub peer: Peer,
     /// The [`LEVEL`](super::LEVEL) of the caller; `None` up to version 0.4.
     pub level: Option<u32>,
     /// The caller's end of the connection; `None` if a node has relayed the call. A weak reference to it ends with the connection.
@@ -140,7 +141,7 @@ impl Router {
         })
     }
 
-    /// Lets a function refuse calls before their handlers start.
+    /// Lets a function refuse calls before their handlers start. It decides about callers [without the key](Peer::WithoutKey).
     #[must_use]
     pub fn with_gate(
         self,
@@ -177,15 +178,22 @@ impl Router {
         let is_relayed = request.headers().contains_key(RELAYED_HEADER);
         let origin = request.extensions().get::<Origin>().filter(|origin| match origin.peer {
             Peer::Anyone => true,
+            Peer::WithoutKey => self.gate.is_some(),
             // The node has checked the role of its own caller.
             Peer::Member(Roles { node: true, .. }) if is_relayed => true,
             Peer::Member(Roles { node, frontend }) => callers.include(node, frontend),
         });
-        let Origin { address, .. } = origin.ok_or_else(|| forbidden(callers, request))?;
+        let Origin { address, peer } = origin.ok_or_else(|| forbidden(callers, request))?;
 
         let Some(gate) = &self.gate else { return Ok(()) };
         let level = request.headers().get(LEVEL_HEADER).and_then(|level| level.to_str().ok()?.parse().ok());
-        gate(Incoming { name: call_name(request), callers, level, address: (!is_relayed).then_some(address) })
+        gate(Incoming {
+            name: call_name(request),
+            callers,
+            peer: *peer,
+            level,
+            address: (!is_relayed).then_some(address),
+        })
     }
 
     fn relay_for(&self, request: &http::Request<Body>) -> Option<Channel> {

@@ -104,8 +104,13 @@ impl Network for TlsNetwork {
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let inner = self.inner.listen(address).await?;
-            let listener: Box<dyn Listener> = Box::new(TlsListener::new(inner, Arc::clone(&self.loaded)));
+            let listener: Box<dyn Listener> =
+                Box::new(TlsListener::new(inner, Arc::<LoadedCertificates>::clone(&self.loaded)));
             Ok(listener)
         })
+    }
+
+    fn admits_only_members(&self) -> bool {
+        true
     }
 }

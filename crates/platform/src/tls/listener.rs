@@ -1,6 +1,7 @@
 //! Accepts connections and runs their TLS handshakes concurrently.
 
 use std::collections::VecDeque;
+use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,23 +24,30 @@ const HANDSHAKES_MAX: usize = 1_024;
 /// Timeout of a handshake.
 pub(super) const HANDSHAKE: Duration = Duration::from_secs(5);
 
+/// The server's part of a handshake.
+pub(super) trait Acceptor: Debug + Send + Sync + 'static {
+    fn accept(self: Arc<Self>, connection: Connection) -> BoxFuture<'static, io::Result<Connection>>;
+
+    fn count_failure(&self) {}
+}
+
 /// Returns connections after their handshake, in the order of completion.
 ///
 /// Handshakes continue between calls of `accept` and are cancelled on drop.
 #[derive(Debug)]
 pub(super) struct TlsListener {
     inner: Box<dyn Listener>,
-    loaded: Arc<LoadedCertificates>,
+    acceptor: Arc<dyn Acceptor>,
     handshakes: JoinSet<(SocketAddr, io::Result<Connection>)>,
     oldest_first: VecDeque<AbortHandle>,
     failures: LogRate<IpAddr>,
 }
 
 impl TlsListener {
-    pub(super) fn new(inner: Box<dyn Listener>, loaded: Arc<LoadedCertificates>) -> Self {
+    pub(super) fn new(inner: Box<dyn Listener>, acceptor: Arc<dyn Acceptor>) -> Self {
         Self {
             inner,
-            loaded,
+            acceptor,
             handshakes: JoinSet::new(),
             oldest_first: VecDeque::new(),
             failures: LogRate::default(),
@@ -53,9 +61,9 @@ impl TlsListener {
         {
             oldest.abort();
         }
-        let loaded = Arc::clone(&self.loaded);
+        let accepted = Arc::clone(&self.acceptor).accept(connection);
         let handshake = async move {
-            let done = tokio::time::timeout(HANDSHAKE, accept(&loaded, connection)).await;
+            let done = tokio::time::timeout(HANDSHAKE, accepted).await;
             (address, done.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))
         };
         self.oldest_first.push_back(self.handshakes.spawn(handshake));
@@ -73,7 +81,7 @@ impl TlsListener {
             }
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
-        self.loaded.handshakes_failed.fetch_add(1, Ordering::Relaxed);
+        self.acceptor.count_failure();
         None
     }
 
@@ -113,12 +121,20 @@ impl Listener for TlsListener {
     }
 }
 
-async fn accept(loaded: &LoadedCertificates, connection: Connection) -> io::Result<Connection> {
-    let configs = loaded.configs();
-    let stream = TlsAcceptor::from(Arc::clone(&configs.server)).accept(connection).await?;
-    let peer = peer(loaded, stream.get_ref().1)?;
-    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-    Ok(Connection::of(peer, stream).with_chain(chain))
+impl Acceptor for LoadedCertificates {
+    fn accept(self: Arc<Self>, connection: Connection) -> BoxFuture<'static, io::Result<Connection>> {
+        Box::pin(async move {
+            let configs = self.configs();
+            let stream = TlsAcceptor::from(Arc::clone(&configs.server)).accept(connection).await?;
+            let peer = peer(&self, stream.get_ref().1)?;
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+            Ok(Connection::of(peer, stream).with_chain(chain))
+        })
+    }
+
+    fn count_failure(&self) {
+        self.handshakes_failed.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 fn peer(loaded: &LoadedCertificates, session: &ServerConnection) -> io::Result<Peer> {

@@ -37,7 +37,7 @@ impl ServerTls {
 
     /// Wraps a listener with TLS.
     pub fn listener(&self, inner: Box<dyn Listener>) -> Box<dyn Listener> {
-        Box::new(TlsListener::new(inner, Arc::clone(&self.loaded)))
+        Box::new(TlsListener::new(inner, Arc::<LoadedCertificates>::clone(&self.loaded)))
     }
 
     /// Reloads changed files periodically until the future is dropped. Only new connections use them.

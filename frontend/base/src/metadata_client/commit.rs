@@ -74,10 +74,10 @@ mod tests {
     };
     use carnax_core::offset::ByteRange;
     use carnax_core::time::Timestamp;
+    use carnax_platform::network::MemoryNetwork;
     use carnax_platform::network::Network;
     use carnax_platform::rpc::{Router, serve};
     use carnax_rpc::{ColumnsCommitted, SegmentCommit, UnitCommit, UnitSlice};
-    use carnax_test_support::MemoryNetwork;
 
     use super::*;
     use crate::config::CallSettings;

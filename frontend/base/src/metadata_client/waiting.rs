@@ -154,8 +154,8 @@ mod tests {
     use std::future::pending;
     use std::sync::Arc;
 
+    use carnax_platform::network::MemoryNetwork;
     use carnax_platform::network::{Listener, Network};
-    use carnax_test_support::MemoryNetwork;
     use tokio::time::timeout;
 
     use super::*;

@@ -10,6 +10,7 @@ class Reason(StrEnum):
     MISSING_PERMISSION = "missing_permission"
     ORIGIN_NOT_ALLOWED = "origin_not_allowed"
     HOST_NOT_ALLOWED = "host_not_allowed"
+    ACCESS_NOT_ENFORCED = "access_not_enforced"
     DEAD_LETTER_PERMISSION = "dead_letter_permission"
     TOPIC_READ_ONLY = "topic_read_only"
     AUDIT_LOG_PROTECTED = "audit_log_protected"

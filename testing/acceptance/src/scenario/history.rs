@@ -65,7 +65,10 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     alter_settings(&client, &cluster_settings).await?;
     client.admin().create_topic(TOPIC, 1, &[("retention.ms", "-1")]).await?;
     let leader = cluster.leader().await?;
-    let network = Arc::new(TcpNetwork);
+    let network = carnax_object_store::with_stored_key(
+        Arc::new(TcpNetwork),
+        Arc::new(cluster.open_object_store().await?),
+    );
     let leader = Channel::new(network, &cluster.nodes[leader].address, &ChannelSettings::default())?;
     let store = cluster.open_object_store().await?;
     let stored_slices = [0, slices / 2, slices - 1];

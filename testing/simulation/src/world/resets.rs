@@ -81,6 +81,10 @@ fn link<'a>(links: &'a mut BTreeMap<(String, String), Link>, from: &str, to: &st
 pub(crate) struct ServerNetwork(pub(crate) &'static str);
 
 impl Network for ServerNetwork {
+    fn admits_only_members(&self) -> bool {
+        SimulatedNetwork.admits_only_members()
+    }
+
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
             let to = address.split(':').next().unwrap_or_default();

@@ -9,6 +9,7 @@ use carnax_core::access::Grant;
 use carnax_core::http::content_type;
 use carnax_frontend_base::access::identity::sign_in::{LoginRequest, LoginResponse, SignIn, SignInAttempt};
 use carnax_frontend_base::access::{Caller, Evidence, Presented};
+use carnax_frontend_base::iam;
 use carnax_frontend_services::Services;
 use http::Uri;
 use http::header::CACHE_CONTROL;
@@ -57,7 +58,9 @@ impl WhoamiResponse {
         Self {
             principal: principal.map(|principal| principal.name.clone()),
             groups: principal.map(|principal| principal.groups.clone()).unwrap_or_default(),
-            provider: principal.map(|principal| principal.provider.clone()),
+            provider: principal
+                .map(|principal| principal.provider.clone())
+                .or_else(|| caller.iam().map(|_| iam::PROVIDER.to_owned())),
             expires: principal.and_then(|principal| Some(principal.expires?.millis())),
             grants: caller.grants().to_vec(),
             acls: caller.acls().map(ToString::to_string).collect(),

@@ -1,6 +1,6 @@
-//! A network without sockets.
+//! A network without sockets, for servers in one process.
 //!
-//! Paused time jumps to the next timer whenever all tasks wait. Bytes in a socket do not prevent that, so requests would
+//! Tests with paused time need it too. That time jumps to the next timer whenever all tasks wait. Bytes in a socket do not prevent that, so requests would
 //! time out at once. Bytes in memory wake their reader first.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use carnax_platform::network::{Connection, Listener, Network};
+use super::{Connection, Listener, Network};
 
 /// Unread bytes in each direction of a connection, after which the writer waits.
 const BUFFER_BYTES: usize = 256 * 1024;
@@ -82,6 +82,10 @@ impl Network for MemoryNetwork {
             let listener: Box<dyn Listener> = Box::new(MemoryListener { address, backlog });
             Ok(listener)
         })
+    }
+
+    fn admits_only_members(&self) -> bool {
+        true
     }
 }
 
