@@ -12,12 +12,11 @@ from collections.abc import Iterator
 
 import node_port
 from findings import Kind
-from setting import Trial
-
 from harness.browser import chromium
 from harness.network import Loopback
 from harness.servers import HTTP_PORT, KAFKA_PORT, Server
 from harness.waiting import wait_for
+from setting import Trial
 
 # Requests that a browser sends without asking the server first.
 PAGE = """<body><script>

@@ -8,10 +8,9 @@ from collections.abc import Mapping
 
 from expected import PUBLIC_CALLS
 from findings import Kind
-from setting import ADMIN_GRANTS, FOREIGN_NAME, OTHER_ORIGIN, Trial, anonymous
-
 from harness.servers import NODE_PORT, REQUEST_SECONDS, Cluster, Server
 from harness.waiting import wait_for
+from setting import ADMIN_GRANTS, FOREIGN_NAME, OTHER_ORIGIN, Trial, anonymous
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY = 0, 1, 3, 4, 7

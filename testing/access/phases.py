@@ -5,17 +5,17 @@ import json
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
+from callers import Caller, with_token
+from kafka_requests import NAME
+
 import expected
 import node_port
-from callers import Caller, with_token
 from expected import ADMIN
 from findings import Kind
-from kafka_requests import NAME
-from setting import ADMIN_GRANTS, Trial, administer, anonymous, create_token, must, pages, status
-from sweep import Visitor, create_resources
-
 from harness.servers import Cluster
 from harness.waiting import wait_for
+from setting import ADMIN_GRANTS, Trial, administer, anonymous, create_token, must, pages, status
+from sweep import Visitor, create_resources
 
 DENY_ALL = {"principal": "User:*", "permission": "deny", "operation": "all", "resource_type": "topic", "pattern_type": "literal", "name": "*"}
 # Changes that only a server with logins can enforce.
@@ -78,15 +78,16 @@ def at_first_token(trial: Trial, cluster: Cluster) -> Caller:
     for frontend in cluster.frontends:
         assert status(anonymous(), frontend) == 200
 
-    with ThreadPoolExecutor() as threads:
+    with ThreadPoolExecutor(10) as threads:
         attempts = [threads.submit(anonymous().http, frontend, "POST", "/v1/tokens", ADMIN_GRANTS) for frontend in (first, second)]
-        visits = threads.submit(lambda: [trial.sweeper.sweep(phase, visitor, opened) for visitor in pages(is_open=False)])
+        visits = [threads.submit(trial.sweeper.sweep, phase, visitor, opened) for visitor in pages(is_open=False)]
         created = [text for code, text in (attempt.result() for attempt in attempts) if code < 300]
         trial.findings.check(len(created) == 1, Kind.FIRST_TOKEN, f"{phase}: {len(created)} anonymous callers became administrators")
 
         for frontend, kind in [(second, Kind.FIRST_TOKEN), (first, Kind.FIRST_TOKEN), (opened, Kind.UNENFORCED)]:
             trial.sweeper.sweep("just after the first token", Visitor("anonymous", anonymous(), kind), frontend)
-        visits.result()
+        for visit in visits:
+            visit.result()
     return with_token(json.loads(created[0])["token"])
 
 
@@ -133,6 +134,7 @@ def revoke_without_store(trial: Trial, cluster: Cluster, admin: Caller) -> None:
     backup = revoke(cluster, token)
     code = status(token, first)
     cluster.store.signal(signal.SIGCONT)
+    wait_for("changes after the outage", lambda: admin.http(first, "POST", "/v1/tokens", ADMIN_GRANTS)[0] < 300)
     trial.findings.check(backup == "pending", Kind.RESTORE, "without the store, a revocation does not say that the backup lacks it")
     trial.findings.check(code == 401, Kind.RESTORE, "without the store, a revocation has no effect")
 

@@ -7,13 +7,13 @@ import pathlib
 from collections.abc import Iterator
 from typing import Any
 
-from advice import Advice
 from callers import Caller, with_token
-from findings import Findings, Kind
-from sweep import REFUSED, Outcome, Sweeper, Visitor
 
+from advice import Advice
+from findings import Findings, Kind
 from harness.network import Loopback
 from harness.servers import HTTP_PORT, Cluster, Server
+from sweep import REFUSED, Outcome, Sweeper, Visitor
 
 # A name that its owner can point at any address. The tests only send it in headers.
 FOREIGN_NAME = "rebound.example.com"

@@ -7,13 +7,13 @@ import pathlib
 import re
 from collections.abc import Callable, Iterator
 
-import expected
-import surface
 from callers import Caller, Exchange, call
-from expected import ADMIN, LOGIN, PROBE, PUBLIC
-from findings import Findings, Kind
 from kafka_requests import NAME, REQUESTS, RawRequest, Request
 
+import expected
+import surface
+from expected import ADMIN, LOGIN, PROBE, PUBLIC
+from findings import Findings, Kind
 from harness.servers import Server
 
 QUEUE = f"{NAME}-queue"
@@ -158,7 +158,7 @@ def fill(template: str) -> str:
 
 def send(visitor: Visitor, server: Server, route: Route) -> tuple[Outcome, str]:
     status, text = visitor.caller.http(server, route.method, route.path, route.body, visitor.headers)
-    assert "route_not_found" not in text, f"{server.name} does not serve {route.method} {route.path}"
+    assert not re.search("no route|no such path", text), f"{server.name} does not serve {route.method} {route.path}"
     if status >= 500:
         outcome = Outcome.FAILED
     elif status in (401, 403):

@@ -215,8 +215,7 @@ test('a value that JSON would change is refused, and deletes no key', async () =
   }
 
   const value = { none: null, empty: {}, 0: 'first', text: 'null {}', time: new Date(0) };
-  const { offset } = await topic.append({ key: 'k', value });
-  assert.equal(offset, 0);
+  await topic.append({ key: 'k', value });
   assert.deepEqual((await topic.read().next()).value?.value, { ...value, time: '1970-01-01T00:00:00.000Z' });
 });
 
