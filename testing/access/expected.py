@@ -42,8 +42,9 @@ ROUTES = {
         f"POST {SUBJECT}",
         "POST /registry/compatibility/subjects/{subject}/versions(|/{version})",
         "GET /registry/(config|mode)/{subject}",
-        "GET /registry/schemas/ids/{id}(|/schema)",
     ],
+    # Records can name the schema of another topic.
+    "decode:topic": ["GET /registry/schemas/ids/{id}(|/schema)"],
     "read:topic": [
         f"GET ({TOPIC}/records|{TOPIC}/key|{PARTITION}/records|{TABLE}/rows|{TABLE}/version|{CATALOG}/tables/{{topic}})",
         f"POST (/v1/fetch|{CATALOG}/tables/{{topic}}/sign)",
@@ -100,6 +101,8 @@ LISTS = {
 NODE_ROUTES = {PROBE: ["GET /(healthz|readyz)"], LOGIN: ["GET /(metrics|v1/cluster)"]}
 # The status, which that port shows too.
 PUBLIC_CALLS = {"DescribeCluster"}
+# A producer id belongs to no topic.
+KAFKA_OF_ANY_TOPIC = {("InitProducerId", "write:topic"): "write:any_topic"}
 # SaslHandshake, ApiVersions and SaslAuthenticate, which come before the login.
 KAFKA_LOGIN_KEYS = {17, 18, 36}
 
@@ -116,6 +119,8 @@ GRANTS = {
     "describe:cluster": "",
     "alter:cluster": "alter:cluster alter_configs:cluster",
 }
+# What a grant also allows if it is for other names.
+OF_ANY_NAME = {"read:topic": "decode:topic", "write:topic": "write:any_topic"}
 # Whatever the manual advises for a worker, it must not have these.
 NOT_FOR_WORKERS = {"alter_configs:group", "delete:group"}
 
@@ -131,7 +136,7 @@ def by_route(table: dict[str, list[str]]) -> dict[str, str]:
 
 
 def rights_from(advice: Advice, is_for_own_names: bool) -> set[str]:
-    """The rights of a token for the resources of the test. A grant for other names gives none."""
+    """The rights of a token for the resources of the test."""
     rights = {LOGIN}
     for grant in advice.grants:
         name = f"{grant.operation}:{grant.kind}"
@@ -140,8 +145,7 @@ def rights_from(advice: Advice, is_for_own_names: bool) -> set[str]:
 
         assert name in GRANTS, f"the {advice} has no expected result: add {name} to GRANTS"
         granted = {*GRANTS[name].split(), f"describe:{grant.kind}", f"describe_configs:{grant.kind}"}
-        if grant.kind == "group":
-            granted.add("describe:transactional_id")
+        granted |= {"topic": {"decode:topic"}, "group": {"describe:transactional_id"}}.get(grant.kind, set())
         applies = is_for_own_names or grant.is_wildcard or grant.kind == "cluster"
-        rights |= granted if applies else granted & {"write:any_topic"}
+        rights |= granted if applies else set(OF_ANY_NAME.get(name, "").split())
     return rights - NOT_FOR_WORKERS if advice.is_for_worker else rights

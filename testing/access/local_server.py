@@ -25,6 +25,11 @@ Promise.all([post("/v1/queues/jobs/purge"), post("/v1/queues/jobs/pause")]).then
 </script></body>"""
 
 
+class QuietHandler(http.server.SimpleHTTPRequestHandler):
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+
 def run(trial: Trial) -> None:
     with tempfile.TemporaryDirectory() as name, started(trial, pathlib.Path(name)) as server:
         folder = pathlib.Path(name)
@@ -67,7 +72,7 @@ def started(trial: Trial, folder: pathlib.Path) -> Iterator[Server]:
 @contextlib.contextmanager
 def other_site(folder: pathlib.Path) -> Iterator[str]:
     """Serves a folder, and yields its URL."""
-    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=folder)
+    handler = functools.partial(QuietHandler, directory=folder)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as site:
         threading.Thread(target=site.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{site.server_port}/"

@@ -17,7 +17,7 @@ from harness.waiting import wait_for
 from setting import ADMIN_GRANTS, Trial, administer, anonymous, create_token, must, pages, status
 from sweep import Visitor, create_resources
 
-DENY_ALL = {"principal": "User:*", "permission": "deny", "operation": "all", "resource_type": "topic", "pattern_type": "literal", "name": "*"}
+DENY_ALL = {"principal": "User:*", "permission": "deny", "operation": "all", "resource_type": "topic", "pattern": "literal", "name": "*"}
 # Changes that only a server with logins can enforce.
 CREDENTIALS: list[tuple[str, str, object]] = [
     ("POST", "/v1/acls", {"add": [DENY_ALL]}),
@@ -54,6 +54,9 @@ def while_open(trial: Trial, cluster: Cluster) -> None:
     phase = "before the first token"
     first = cluster.frontends[0]
     trial.sweeper.check_kafka_requests_are_known(first)
+    must(anonymous(), first, "PUT", f"/v1/topics/{NAME}-deleted", {"partitions": 1})
+    must(anonymous(), first, "DELETE", f"/v1/topics/{NAME}-deleted")
+
     for visitor in pages(is_open=True):
         trial.sweeper.sweep(phase, visitor, first, lambda: create_resources(anonymous(), first))
     check_node(trial, phase, cluster, {})

@@ -139,7 +139,8 @@ class Sweeper:
 
     def sweep_kafka(self, phase: str, visitor: Visitor, frontend: Server) -> None:
         for request, outcome in kafka_outcomes(visitor.caller, frontend):
-            self.compare(phase, visitor, f"{request.api} ({request.needs}) on {frontend.name}", visitor.expects(request.needs), outcome)
+            needs = expected.KAFKA_OF_ANY_TOPIC.get((request.api, request.needs), request.needs)
+            self.compare(phase, visitor, f"{request.api} ({needs}) on {frontend.name}", visitor.expects(needs), outcome)
 
     def compare(self, phase: str, visitor: Visitor, request: str, outcomes: set[Outcome], outcome: Outcome, text: str = "") -> None:
         self.count += 1
@@ -152,8 +153,9 @@ def fill(template: str) -> str:
     # Members would keep the group from being reset.
     values = PARAMETERS | ({"group": f"{NAME}-members"} if template.endswith("/members") else {})
     if "/messages/" in template:
-        values["id"] = f"{NAME}:0:0"
-    return re.sub(r"{\*?(\w+)}", lambda name: values.get(name[1], NAME), template)
+        values["id"] = f"{NAME}%2F0%2F0"
+    query = "?state=waiting" if template.endswith("/messages") else ""
+    return re.sub(r"{\*?(\w+)}", lambda name: values.get(name[1], NAME), template) + query
 
 
 def send(visitor: Visitor, server: Server, route: Route) -> tuple[Outcome, str]:
@@ -197,17 +199,19 @@ def kafka_outcome(request: Request | RawRequest, exchange: Exchange) -> Outcome:
 
 
 def create_resources(admin: Caller, frontend: Server) -> None:
-    """Creates each resource that is missing."""
-    steps: list[tuple[str, str, object]] = [
-        ("PUT", f"/v1/topics/{NAME}", {"partitions": 1}),
-        ("PATCH", f"/v1/topics/{NAME}", {"config": {"table.mode": "raw", "append.durability": "quorum"}}),
-        ("POST", f"/v1/groups/{NAME}/offsets", OFFSETS),
-        ("PUT", f"/v1/queues/{QUEUE}", {"topics": [NAME]}),
-        ("POST", f"/registry/subjects/{NAME}-value/versions", {"schema": '"string"'}),
+    """Creates each resource that is missing. Changes are slow, because they wait for their audit records."""
+    steps: list[tuple[str, str, str, object]] = [
+        (f"/v1/topics/{NAME}", "PUT", f"/v1/topics/{NAME}", {"partitions": 1}),
+        (f"/v1/tables/{NAME}", "PATCH", f"/v1/topics/{NAME}", {"config": {"table.mode": "raw", "append.durability": "quorum"}}),
+        (f"/v1/groups/{NAME}/offsets", "POST", f"/v1/groups/{NAME}/offsets", OFFSETS),
+        (f"/v1/queues/{QUEUE}", "PUT", f"/v1/queues/{QUEUE}", {"topics": [NAME]}),
+        (f"/registry/subjects/{NAME}-value/versions/1", "POST", f"/registry/subjects/{NAME}-value/versions", {"schema": '"string"'}),
     ]
-    for method, path, body in steps:
-        status, text = admin.http(frontend, method, path, body)
-        assert status < 300 or (status, method) == (409, "PUT"), f"{method} {path}: {status} {text}"
+    for description, method, path, body in steps:
+        status, text = admin.http(frontend, "GET", description)
+        if status != 200 or NAME not in text.replace(f'"group":"{NAME}"', ""):
+            status, text = admin.http(frontend, method, path, body)
+            assert status < 300, f"{method} {path}: {status} {text}"
 
     with admin.kafka(frontend) as exchange:
         call(exchange, "InitProducerId", 4, {"transactional_id": NAME, "transaction_timeout_ms": 60_000})

@@ -37,6 +37,7 @@ IN_HANDLER: dict[str, list[tuple[str, object]]] = {
     "POST /v1/groups/{group}/offsets": [("read:topic", OFFSETS)],
     "POST /v1/groups/{group}/offsets/reset": [("read:topic", {"topics": [NAME], "to": "earliest"})],
     "PUT /v1/queues/{queue}": [("read:topic", {"topics": [NAME]})],
+    "POST /v1/queues/{queue}/declare": [("alter_configs:group read:topic", {"topics": [NAME]})],
     "POST /v1/queues/{queue}/receive": [("read:topic", {"wait_ms": 0})],
     "POST /v1/queues/{queue}/purge": [("read:topic", {})],
     "POST /v1/queues/{queue}/reset": [("read:topic", {"to": "latest"})],

@@ -94,6 +94,7 @@ fn the_advice_for_a_running_frontend_names_what_it_lacks() {
     for (code, check, advice) in [
         ("no_quorum", "endpoint", "start the missing metadata nodes"),
         ("object_store_unavailable", "endpoint", "reaches the object store"),
+        ("too_many_requests", "endpoint", "the metric Throttles"),
         ("no_quorum", "metadata quorum", "CARNAX_TOKEN"),
     ] {
         let finding = finding(&frontend(code), None, check);
@@ -102,17 +103,37 @@ fn the_advice_for_a_running_frontend_names_what_it_lacks() {
 }
 
 #[test]
-fn doctor_and_the_status_name_the_runbook_of_a_concern() {
-    let concerns = ["a", "b"].map(|detail| json!({"kind": "table", "detail": detail}));
-    let cluster = json!({
-        "healthy": false, "reasons": ["a", "b"], "concerns": concerns, "frontend_version": "0", "object_store": "s3://bucket",
+fn a_lock_out_that_an_open_server_ignores_is_a_failure() {
+    let endpoint = serve(|request| {
+        let body = if request.contains("/v1/whoami") {
+            json!({"groups": [], "grants": [], "acls": []})
+        } else if request.contains("/v1/disabled-principals") {
+            json!({"principals": [{"principal": "User:ada", "reason": "left", "since": 0}]})
+        } else {
+            cluster(&[])
+        };
+        (200, body.to_string())
+    });
+    let finding = finding(&endpoint, None, "access");
+    assert!(finding["advice"].to_string().contains("carnax token create"), "{finding}");
+}
+
+/// The status of a cluster with one node.
+fn cluster(concerns: &[&str]) -> Value {
+    json!({
+        "healthy": concerns.is_empty(), "reasons": concerns, "frontend_version": "0", "object_store": "s3://bucket",
+        "concerns": Vec::from_iter(concerns.iter().map(|detail| json!({"kind": "table", "detail": detail}))),
         "metadata": {
             "leader": 1, "term": 1, "applied": 1, "log_time": 0, "voters_wanted": 1,
             "nodes": [{"node": 1, "address": "node-1:7001", "role": "voter"}],
             "topics": 0, "partitions": 0, "slices": 0, "segments": 0,
         },
-    });
-    let endpoint = serve(move |_| (200, cluster.to_string()));
+    })
+}
+
+#[test]
+fn doctor_and_the_status_name_the_runbook_of_a_concern() {
+    let endpoint = serve(|_| (200, cluster(&["a", "b"]).to_string()));
     assert_eq!(finding(&endpoint, None, "cluster")["advice"], "see docs/operate/runbooks.md#table");
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_carnax"));

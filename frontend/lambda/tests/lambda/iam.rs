@@ -170,6 +170,20 @@ async fn other_access_rules_ignore_a_signature_and_keep_their_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_open_function_refuses_to_restrict_iam_callers_and_keeps_them_after_the_first_token() {
+    let (_metadata, open, function) = start().await;
+    let lock_out = request(ADMIN, "PUT", &format!("/v1/disabled-principals/User:{APP_USER}"), None);
+    let (status, refusal) = open.call(&lock_out).await;
+    assert!(status == 403 && refusal["detail"].as_str().unwrap().contains("CARNAX_ACCESS=iam"), "{refusal}");
+
+    let grants = json!({"grants": [Grant::admin()]});
+    assert_eq!(open.call(&request(ADMIN, "POST", "/v1/tokens", Some(&grants))).await.0, 201);
+    assert_eq!(open.call(&function_url("GET", "/v1/topics", "", None)).await.0, 401);
+    assert_eq!(open.call(&append(APP)).await.0, 200);
+    assert_eq!(function.call(&lock_out).await.0, 204);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frontend_process_refuses_the_rule() {
     let mut settings = Settings::new(vec!["127.0.0.1:1".to_owned()], "memory://iam".parse().unwrap());
     settings.listen = "127.0.0.1:0".to_owned();

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use carnax_core::checksum::crc32c;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::record::Compression;
-use carnax_frontend::{AccessRule, Settings};
+use carnax_frontend::Settings;
 use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
 use carnax_rpc::{ClusterStatus, DescribeCluster};
 use kafka_protocol::messages::{
@@ -63,7 +63,7 @@ async fn groups_and_idempotent_producers_are_offered_before_the_metadata_nodes_h
     let frontend = start_with(|settings| {
         with_short_deadlines(settings);
         settings.metadata = vec![address];
-        settings.access = Some(AccessRule::Open);
+        settings.serves_only_itself = true;
     })
     .await;
     let mut kafka = KafkaClient::connect(&frontend).await;
@@ -81,7 +81,7 @@ async fn groups_and_idempotent_producers_are_offered_before_the_metadata_nodes_h
 async fn clients_do_not_learn_that_there_are_no_topics() {
     let frontend = start_with(|settings| {
         with_short_deadlines(settings);
-        settings.access = Some(AccessRule::Open);
+        settings.serves_only_itself = true;
     })
     .await;
     frontend.create_topic("a", 1).await;
@@ -110,7 +110,7 @@ async fn requests_wait_for_the_feature_level_of_a_cluster_that_is_starting() {
     let frontend = start_with(|settings| {
         on_any_port(settings);
         settings.metadata = vec![address];
-        settings.access = Some(AccessRule::Open);
+        settings.serves_only_itself = true;
     })
     .await;
     let offered =

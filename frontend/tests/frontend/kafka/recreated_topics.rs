@@ -1,7 +1,6 @@
 //! Goal: the batches of an idempotent producer keep their order when its topic is deleted and created again.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_frontend::AccessRule;
 use kafka_protocol::messages::ProduceRequest;
 
 use super::client::KafkaClient;
@@ -61,7 +60,7 @@ async fn batches_keep_their_order_after_the_producer_has_given_up_one_without_a_
 async fn a_batch_does_not_overtake_a_retry_whose_topic_could_not_be_looked_up() {
     let frontend = start_with(|settings| {
         with_short_deadlines(settings);
-        settings.access = Some(AccessRule::Open);
+        settings.serves_only_itself = true;
     })
     .await;
     frontend.create_topic("t", 1).await;

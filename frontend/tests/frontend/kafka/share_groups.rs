@@ -11,7 +11,6 @@ use std::time::Duration;
 use carnax_core::access::Operation;
 use carnax_core::record::{Batch, BatchBuilder, Compression, DELIVER_AT_HEADER, Header, NewRecord};
 use carnax_core::time::Timestamp;
-use carnax_frontend::AccessRule;
 use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
 use carnax_rpc::{ClusterStatus, DescribeCluster};
 use kafka_protocol::messages::{ApiVersionsRequest, share_fetch_request};
@@ -242,7 +241,7 @@ async fn share_groups_are_offered_only_from_level_12_on() {
         let frontend = start_with(|settings| {
             on_any_port(settings);
             settings.metadata = vec![address];
-            settings.access = Some(AccessRule::Open);
+            settings.serves_only_itself = true;
         })
         .await;
         let offered = KafkaClient::connect(&frontend).await.call(3, &ApiVersionsRequest::default()).await;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::http::content_type;
 use carnax_core::record::Compression;
-use carnax_frontend::AccessRule;
 use carnax_object_store::{Fault, Verb};
 use serde_json::json;
 
@@ -60,7 +59,7 @@ async fn parsed_documents_count_until_their_requests_end() {
     let frontend = start_with(|settings| {
         settings.calls.deadline = DEADLINE;
         // Otherwise a request may wait for the check of tokens, before its body is read.
-        settings.access = Some(AccessRule::Open);
+        settings.serves_only_itself = true;
     });
     let frontend = frontend.await;
     frontend.create_topic("t", 1).await;

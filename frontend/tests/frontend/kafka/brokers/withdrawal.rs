@@ -237,7 +237,7 @@ async fn a_command_waits_for_a_node_that_is_starting() {
     let frontend = start(&node, |settings| {
         settings.metadata = vec![relay.address.clone()];
         settings.calls.deadline = DEADLINE;
-        settings.access = Some(carnax_frontend::AccessRule::Open);
+        settings.serves_only_itself = true;
     })
     .await;
     tokio::join!(frontend.create_topic("t", 1), async {

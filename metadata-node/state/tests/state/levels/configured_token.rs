@@ -97,3 +97,20 @@ fn the_token_of_a_site_returns_with_it_unless_it_was_revoked_or_rotated() {
     configure(&mut cluster, &rotated).unwrap();
     assert!(exists(&cluster, &east) && !exists(&cluster, &rotated));
 }
+
+#[test]
+fn a_copy_of_an_earlier_time_has_the_latest_tokens() {
+    let mut cluster = Cluster::new();
+    for number in [1, 2] {
+        cluster.apply(Command::CreateToken(request(&token(number), vec![Grant::admin()]))).unwrap();
+    }
+    let mut earlier = cluster.state.clone();
+
+    cluster.now = START + 60_000;
+    cluster.apply(Command::CreateToken(request(&token(3), vec![Grant::admin()]))).unwrap();
+    cluster.apply(Command::RevokeToken(RevokeToken { id: token(2).id().clone() })).unwrap();
+    restore::copy::adopt_access(&mut earlier, &cluster.state);
+
+    cluster.state = read_snapshot(&snapshot_bytes(&earlier)).unwrap();
+    assert_eq!([1, 2, 3].map(|number| exists(&cluster, &token(number))), [true, false, true]);
+}
