@@ -137,10 +137,13 @@ class CommandLine:
     program: Path
     endpoint: str
     environment: Mapping[str, str]
+    token: str | None = None
 
     def text(self, *arguments: str) -> str:
         # A token or an object store in the environment would be that of another cluster.
         environment = {name: value for name, value in self.environment.items() if not name.startswith("CARNAX_")}
+        if self.token:
+            environment["CARNAX_TOKEN"] = self.token
         return run(self.program, *arguments, environment=environment | {"CARNAX_ENDPOINT": self.endpoint})
 
     def json(self, *arguments: str) -> list[Json]:

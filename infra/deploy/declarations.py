@@ -51,7 +51,7 @@ def declare(carnax: CommandLine, manifest: Manifest, outputs: Mapping[str, Json]
     # A queue keeps topics that are no longer declared, and its workers must still be able to read them.
     queue_topics = {queue["name"]: queue["topics"] for queue in carnax.json("queue", "list")}
     # A wake-up starts its worker at once if the queue has messages, so the ACLs come first.
-    declare_acls(carnax, manifest, acls_of(manifest, queue_topics, outputs["worker_principals"]), record)
+    declare_acls(carnax, manifest, wanted_acls(carnax, manifest, queue_topics, outputs["worker_principals"]), record)
     # A queue also keeps the names of deleted topics, which can have no wake-up.
     existing = topics.keys() | manifest.all_topics().keys()
     wakeups = [wakeup for wakeup in wakeups_of(manifest, queue_topics, outputs["wakeup_queues"]) if wakeup[0] in existing]
@@ -151,6 +151,12 @@ def declare_queue(carnax: CommandLine, name: str, queue: Queue, existing: Json) 
 
 def config_options(declared: Mapping[str, Json], actual: Mapping[str, str]) -> list[str]:
     return [f"--config={name}={value}" for name, value in entries_of(declared).items() if value != actual.get(name)]
+
+
+def wanted_acls(carnax: CommandLine, manifest: Manifest, queue_topics: Mapping[str, list[str]], principals: Mapping[str, str]) -> list[list[str]]:
+    """None if the frontend knows no callers, as on LocalStack: it would not enforce them."""
+    [caller] = carnax.json("whoami")
+    return acls_of(manifest, queue_topics, principals) if caller["provider"] else []
 
 
 def acls_of(manifest: Manifest, queue_topics: Mapping[str, list[str]], principals: Mapping[str, str]) -> list[list[str]]:

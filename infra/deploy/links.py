@@ -117,7 +117,7 @@ class Links:
                 raise Failure(f"the wake-up {name} of {topic} notifies the SQS queue {notified}: delete the wake-up, then {repair}")
 
         actual = declarations.allowing_acls(self.carnax)
-        for acl in declarations.acls_of(manifest, queue_topics, self.outputs["worker_principals"]):
+        for acl in declarations.wanted_acls(self.carnax, manifest, queue_topics, self.outputs["worker_principals"]):
             if acl not in actual:
                 raise Failure(f"missing ACL {' '.join(acl)}: {repair}")
 

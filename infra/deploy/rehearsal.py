@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import http.server
+import secrets
 import socket
 import socketserver
 import subprocess
@@ -63,9 +64,11 @@ def check_credentials(program: Path, environment: Mapping[str, str]) -> None:
 
 @contextlib.contextmanager
 def temporary_server(program: Path) -> Iterator[CommandLine]:
+    """It requires a token, because an open server stores no ACLs."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
-    carnax = CommandLine(program, f"http://{address}", {"AWS_EC2_METADATA_DISABLED": "true"})
+    token = f"carnax_rehearsal_{secrets.token_hex(16)}"
+    carnax = CommandLine(program, f"http://{address}", {"AWS_EC2_METADATA_DISABLED": "true", "CARNAX_ADMIN_TOKEN": token}, token)
     command = [str(program), "dev", f"--listen={address}", "--kafka-listen=127.0.0.1:0"]
     with (
         tempfile.TemporaryDirectory() as folder,

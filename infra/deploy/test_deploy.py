@@ -180,7 +180,7 @@ class Deploy(unittest.TestCase):
 
         with mock.patch.object(CommandLine, "text", autospec=True, side_effect=CommandLine.text) as calls:
             self.declare(queue + first + second)
-        self.assertEqual({call.args[2] for call in calls.call_args_list}, {"list"})
+        self.assertEqual({call.args[2] for call in calls.call_args_list if call.args[1] != "whoami"}, {"list"})
         self.assertEqual(self.declare(queue + second), of_second)
         self.assertEqual(self.declare(queue), set())
 
@@ -224,16 +224,14 @@ class Deploy(unittest.TestCase):
         self.assertEqual(self.declare("name = 'shop'"), set())
 
     def test_a_worker_can_read_the_audit_log(self) -> None:
-        carnax, text = self.start_server(), CommandLine.text
-        (self.folder / "token").write_text(carnax.text("token", "create", "--grant=admin"))
-        with mock.patch.object(CommandLine, "text", lambda *arguments: text(*arguments, f"--token-file={self.folder}/token")):
-            # The audit log starts with the first change after the token.
-            self.declare("name = 'shop'\ntopics.orders = {}")
-            file = "name = 'shop'\nworkers.billing = { queue = 'jobs', code = '.' }\nqueues.jobs.topics = ['__audit']"
-            self.assertEqual(self.declare(file), {"read jobs", "read __audit"})
-            self.assertEqual([wakeup["name"] for wakeup in carnax.json("wakeup", "list", "__audit")], ["billing"])
-            self.declare("name = 'shop'")
-            self.assertEqual(carnax.json("wakeup", "list", "__audit"), [])
+        carnax = self.start_server()
+        # The audit log starts with the first change.
+        self.declare("name = 'shop'\ntopics.orders = {}")
+        file = "name = 'shop'\nworkers.billing = { queue = 'jobs', code = '.' }\nqueues.jobs.topics = ['__audit']"
+        self.assertEqual(self.declare(file), {"read jobs", "read __audit"})
+        self.assertEqual([wakeup["name"] for wakeup in carnax.json("wakeup", "list", "__audit")], ["billing"])
+        self.declare("name = 'shop'")
+        self.assertEqual(carnax.json("wakeup", "list", "__audit"), [])
 
     def test_only_what_the_deployment_has_made_is_removed(self) -> None:
         carnax = self.start_server()

@@ -197,6 +197,7 @@ class Verdicts(Case):
         acl = {"principal": "User:w", "operation": "read", "pattern": "literal", "permission": "allow"}
         found: dict[str, list[Json]] = {
             "QueueUrls": ["/shop-w"],
+            "whoami": [{"provider": "iam"}],
             "wakeup": [{"name": "w", "queue": "/shop-w"}],
             "acl": [acl | {"resource_type": kind, "name": name} for kind, name in rights],
         }
@@ -216,6 +217,8 @@ class Verdicts(Case):
         for text, fault in faults.items():
             with mock.patch.dict(found, fault):
                 self.assertRaisesRegex(Failure, text, check)
+        with mock.patch.dict(found, whoami=[{"provider": None}], acl=[]):
+            check()
         with mock.patch.dict(outputs, wakeup_queues={}):
             self.assertRaisesRegex(Failure, "the deployment lacks w of this file", links.check_declarations)
 

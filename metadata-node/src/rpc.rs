@@ -30,6 +30,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let calls = visit_requests(Calls { router: Router::new(), handle })
         .query::<rpc::DescribeTopic>(answer::describe_topic)
         .query::<rpc::DescribeHoles>(answer::describe_holes)
+        .query::<rpc::FindUnexpired>(answer::find_unexpired)
         .query::<rpc::keys::LocateKey>(answer::locate_key)
         .query::<rpc::ListTopics>(answer::list_topics)
         .query::<rpc::ListDeletedTopics>(answer::list_deleted_topics)

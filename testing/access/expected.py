@@ -90,10 +90,9 @@ ROUTES = {
 # These accept every login, but show a resource only with these rights.
 LISTS = {
     "describe:topic": [
-        f"GET (/v1/topics|/v1/deleted-topics|/v1/tables|{CATALOG}/tables)",
+        f"GET (/v1/topics|/v1/deleted-topics|/v1/tables|/v1/table-versions|{CATALOG}/tables)",
         "GET /registry/(subjects|schemas|schemas/ids/{id}/subjects|schemas/ids/{id}/versions)",
     ],
-    "read:topic": ["GET /v1/table-versions"],
     "describe:group": ["GET /v1/(groups|queues)"],
     "describe:transactional_id": ["GET /v1/transactions"],
 }
@@ -101,8 +100,8 @@ LISTS = {
 NODE_ROUTES = {PROBE: ["GET /(healthz|readyz)"], LOGIN: ["GET /(metrics|v1/cluster)"]}
 # The status, which that port shows too.
 PUBLIC_CALLS = {"DescribeCluster"}
-# A producer id belongs to no topic.
-KAFKA_OF_ANY_TOPIC = {("InitProducerId", "write:topic"): "write:any_topic"}
+# Where grants differ from the ACLs of that list: a producer id belongs to no topic, and only administrators see the ACLs.
+KAFKA_WITH_GRANTS = {("InitProducerId", "write:topic"): "write:any_topic", ("DescribeAcls", "describe:cluster"): ADMIN}
 # SaslHandshake, ApiVersions and SaslAuthenticate, which come before the login.
 KAFKA_LOGIN_KEYS = {17, 18, 36}
 

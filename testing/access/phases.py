@@ -35,6 +35,7 @@ class Tokens:
 
 def run(trial: Trial) -> None:
     with trial.cluster([], [], ["--access", "open-to-the-network"]) as cluster:
+        trial.sweeper.frontends = cluster.frontends
         while_open(trial, cluster)
         admin = at_first_token(trial, cluster)
         administer(cluster, admin)

@@ -98,6 +98,8 @@ class Sweeper:
     def __init__(self, root: pathlib.Path, findings: Findings) -> None:
         self.findings = findings
         self.count = 0
+        # Each lists only the groups and transactions that it coordinates.
+        self.frontends: list[Server] = []
         self.calls = sorted(surface.calls(root))
 
         lists = expected.by_route(expected.LISTS)
@@ -138,8 +140,11 @@ class Sweeper:
             self.compare(phase, visitor, request, visitor.expects(route.needs, route.is_list), outcome, text)
 
     def sweep_kafka(self, phase: str, visitor: Visitor, frontend: Server) -> None:
-        for request, outcome in kafka_outcomes(visitor.caller, frontend):
-            needs = expected.KAFKA_OF_ANY_TOPIC.get((request.api, request.needs), request.needs)
+        for request, outcome in kafka_outcomes(visitor.caller, frontend, KAFKA_REQUESTS):
+            if outcome is Outcome.FORBIDDEN and request.api in ("ListGroups", "ListTransactions"):
+                elsewhere = [found for other in self.frontends for _, found in kafka_outcomes(visitor.caller, other, [request])]
+                outcome = Outcome.ADMITTED if Outcome.ADMITTED in elsewhere else outcome
+            needs = expected.KAFKA_WITH_GRANTS.get((request.api, request.needs), request.needs)
             self.compare(phase, visitor, f"{request.api} ({needs}) on {frontend.name}", visitor.expects(needs), outcome)
 
     def compare(self, phase: str, visitor: Visitor, request: str, outcomes: set[Outcome], outcome: Outcome, text: str = "") -> None:
@@ -170,11 +175,11 @@ def send(visitor: Visitor, server: Server, route: Route) -> tuple[Outcome, str]:
     return outcome, f"{status} {text}"
 
 
-def kafka_outcomes(caller: Caller, frontend: Server) -> Iterator[tuple[Request | RawRequest, Outcome]]:
+def kafka_outcomes(caller: Caller, frontend: Server, requests: list[Request | RawRequest]) -> Iterator[tuple[Request | RawRequest, Outcome]]:
     """Connects again whenever the frontend has closed the connection."""
     with contextlib.ExitStack() as connection:
         exchange = None
-        for request in KAFKA_REQUESTS:
+        for request in requests:
             try:
                 exchange = exchange or connection.enter_context(caller.kafka(frontend))
                 outcome = kafka_outcome(request, exchange)

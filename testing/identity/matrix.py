@@ -37,7 +37,7 @@ IN_HANDLER: dict[str, list[tuple[str, object]]] = {
     "POST /v1/groups/{group}/offsets": [("read:topic", OFFSETS)],
     "POST /v1/groups/{group}/offsets/reset": [("read:topic", {"topics": [NAME], "to": "earliest"})],
     "PUT /v1/queues/{queue}": [("read:topic", {"topics": [NAME]})],
-    "POST /v1/queues/{queue}/declare": [("alter_configs:group read:topic", {"topics": [NAME]})],
+    "POST /v1/queues/{queue}/declare": [("alter_configs|read:group read:topic", {"topics": [NAME]})],
     "POST /v1/queues/{queue}/receive": [("read:topic", {"wait_ms": 0})],
     "POST /v1/queues/{queue}/purge": [("read:topic", {})],
     "POST /v1/queues/{queue}/reset": [("read:topic", {"to": "latest"})],
@@ -92,17 +92,18 @@ def routes() -> Iterator[Route]:
 
 
 def situations(needs: list[str]) -> Iterator[tuple[list[str], list[str], bool]]:
-    """What is allowed, what is denied, and whether the request is refused."""
-    yield needs, [], False
-    for need in needs:
-        operation, kind = need.split(":")
-        if operation == "admin":
+    """What is allowed, what is denied, and whether the request is refused. Of `first|second:kind`, each is enough unless the first is denied."""
+    usual = [re.sub(r"\|\w+", "", need) for need in needs]
+    yield usual, [], False
+    for need, written in zip(usual, needs, strict=True):
+        operations, kind = written.split(":")
+        if operations == "admin":
             yield [f"all:{kind}" for kind in KINDS], [], True
             continue
-        ways = [(operation, kind), *([(ON_CLUSTER[need], "cluster")] if need in ON_CLUSTER else [])]
+        ways = [*((operation, kind) for operation in operations.split("|")), *([(ON_CLUSTER[need], "cluster")] if need in ON_CLUSTER else [])]
         sufficient = {(one, kind) for operation, kind in ways for one in [operation, *IMPLIED_BY.get(operation, [])]}
         yield [":".join(pair) for pair in itertools.product(OPERATIONS, KINDS) if pair not in sufficient], [], True
-        yield [*needs, f"all:{kind}"], [need], True
+        yield [*usual, f"all:{kind}"], [need], True
 
 
 def acl(principal: str, need: str, permission: str) -> dict[str, str]:

@@ -90,7 +90,7 @@ class Subject:
     def grants(self, reads: bool) -> dict[str, Any]:
         topics = [(self.name, "read" if reads else "describe"), (SINK, "write"), (self.dead_letters, "write")]
         grants = [{"operations": [operation], "topics": {"name": name}} for name, operation in topics]
-        return {"grants": [*grants, {"operations": ["group"], "groups": {"prefix": self.name}}]}
+        return {"grants": [*grants, {"operations": ["group", "alter"], "groups": {"prefix": self.name}}]}
 
     def permission(self) -> dict[str, str]:
         return self.acl(self.group if self.kind == "member" else self.caller.principal, "topic", self.name, "read")

@@ -85,13 +85,13 @@ def follow_settings(reader: Reader) -> None:
 
 def follow_permissions(reader: Reader) -> None:
     start_dev(reader)
+    reader.environment["CARNAX_TOKEN"] = query(reader, "token create --grant admin")["token"]
     reader.run_block(block("security/iam.md#IAM callers"))
     role = "arn:aws:iam::123456789012:role/billing"
     assert reader.run_block(f"carnax acl explain User:{role} Write topic/orders").startswith("allowed")
     user = query(reader, "user list")
     assert user["name"] == role and user["quotas"] == {"produce_requests_per_second": 100}, user
 
-    reader.environment["CARNAX_TOKEN"] = query(reader, "token create --grant admin")["token"]
     (token,) = re.findall(r"^carnax_\w+$", reader.run_block(block("moving/mirrormaker.md#Configuration")), re.MULTILINE)
     reader.environment["CARNAX_TOKEN"] = token
     reader.run_block("carnax topic create heartbeats; echo copied | carnax produce heartbeats")

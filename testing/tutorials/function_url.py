@@ -8,7 +8,7 @@ import subprocess
 from harness.browser import Browser
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
-USERS = ["arn:aws:iam::123456789012:role/billing", "a%2Fb?c#d"]
+GROUPS = ["arn:aws:iam::123456789012:role/billing", "a%2Fb?c#d"]
 FOREIGN = {"Origin": "https://other.example"}
 
 
@@ -16,9 +16,9 @@ def check(environment: dict[str, str], browser: Browser) -> None:
     def carnax(*arguments: str) -> str:
         return subprocess.check_output(["carnax", *arguments], env=environment, text=True, timeout=DEADLINE_SECONDS)
 
-    for user in USERS:
-        carnax("user", "set", user, "--produce-requests-per-second", "100")
-        assert f'{user}"' in carnax("user", "list", "--output", "json"), user
+    for group in GROUPS:
+        carnax("group", "reset", group, "--topic", "orders", "--to", "latest", "--execute")
+        assert f'"{group}"' in carnax("group", "list", "--output", "json"), group
 
     api, services = environment["CARNAX_API_PORT"], environment["CARNAX_LOCALSTACK_PORT"]
     own = {"Origin": f"http://127.0.0.1:{api}", "Content-Type": "application/json"}

@@ -112,6 +112,9 @@ impl Token {
                 if let Some(time) = expires_in {
                     token = token.expires_in(time);
                 }
+                if admin.whoami().await.is_ok_and(|caller| caller.provider.is_none()) {
+                    message("waiting about 4 s until all frontends require a token");
+                }
                 // The first token exists seconds before the response, and the cluster is closed without its secret.
                 let _ignored = Interrupts::new()?;
                 let created = admin.create_token(&token).await?;

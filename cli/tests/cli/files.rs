@@ -79,7 +79,7 @@ fn a_column_gives_the_timestamps_unless_its_dates_are_ambiguous() {
     assert!(["line 2", "03.02.2020", "day-first"].iter().all(|part| error.contains(part)), "{error}");
     let notes =
         text(&server.run(&[&produce[..], &["--timestamp-format", "day-first"]].concat(), file).stderr);
-    assert!(notes.contains("read as UTC") && notes.contains("retention.ms=-1"), "{notes}");
+    assert!(notes.contains("read as UTC"), "{notes}");
     let record = server.succeed(&["consume", "t", "--output", "json"], b"");
     assert!(record.contains("1580738700000"), "{record}");
 }

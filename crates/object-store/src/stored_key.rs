@@ -12,7 +12,7 @@ use carnax_platform::network::Network;
 use carnax_platform::tls::{KeyNetwork, KeySource, ServerKey};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::error::ObjectStoreError;
 use crate::store::{GetRange, ObjectStore};
@@ -21,8 +21,11 @@ use crate::version::Version;
 /// The shortest time between the starts of two reads.
 const READ_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Shared, so that a read outlasts the attempt to connect that has begun it.
-type Read = Shared<BoxFuture<'static, Result<Option<ServerKey>, ObjectStoreError>>>;
+/// How long a read delays connections. They have a timeout of 1 s, whose error would blame the metadata nodes.
+const READ_WAIT: Duration = Duration::from_millis(800);
+
+/// The result of a task, which outlasts the attempt to connect that has begun it.
+type Read = Shared<BoxFuture<'static, Result<Option<ServerKey>, String>>>;
 
 #[derive(Debug)]
 struct StoredKey {
@@ -63,21 +66,22 @@ impl KeySource for StoredKey {
 
 impl StoredKey {
     /// A key that the bucket has lost stays in use.
-    async fn update(&self) -> Result<(), ObjectStoreError> {
-        let found = self.current_read().await?;
+    async fn update(&self) -> Result<(), String> {
+        let (started, read) = self.current_read();
+        let found = timeout_at(started + READ_WAIT, read).await.map_err(|_| "no response yet")??;
         let mut state = self.state();
         state.is_known = true;
         state.key = found.or(state.key.take());
         Ok(())
     }
 
-    fn current_read(&self) -> Read {
+    fn current_read(&self) -> (Instant, Read) {
         let mut state = self.state();
         state
             .last_read
             .take_if(|(started, read)| read.peek().is_some() && started.elapsed() >= READ_INTERVAL);
-        let start = || (Instant::now(), read(Arc::clone(&self.store)).boxed().shared());
-        state.last_read.get_or_insert_with(start).1.clone()
+        let start = || (Instant::now(), start_read(Arc::clone(&self.store)));
+        state.last_read.get_or_insert_with(start).clone()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -99,7 +103,30 @@ pub async fn read_server_key(
     }
 }
 
-async fn read(store: Arc<dyn ObjectStore>) -> Result<Option<ServerKey>, ObjectStoreError> {
-    let (document, _) = read_server_key(&*store).await?;
-    Ok(document.map(|document| ServerKey::new(&document.secret, document.is_required)))
+/// The task ends with the request, which has the timeout of the store.
+fn start_read(store: Arc<dyn ObjectStore>) -> Read {
+    let task = tokio::spawn(async move {
+        let (document, _) = read_server_key(&*store).await.map_err(|error| error.to_string())?;
+        Ok(document.map(|document| ServerKey::new(&document.secret, document.is_required)))
+    });
+    task.map(|ended| ended.unwrap_or_else(|error| Err(error.to_string()))).boxed().shared()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Fault, FaultStore, MemoryStore, Verb};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_that_hangs_is_named_before_a_connection_times_out() {
+        let store = Arc::new(FaultStore::new(MemoryStore::new()));
+        store.script(Verb::Get, [Fault::delay(Duration::from_secs(60))]);
+        let source = StoredKey { store, state: Mutex::default() };
+        for wait in [READ_WAIT, Duration::ZERO] {
+            let started = Instant::now();
+            let error = source.key().await.unwrap_err().to_string();
+            assert!(error.contains("server key in the object store"), "{error}");
+            assert_eq!(started.elapsed(), wait);
+        }
+    }
 }

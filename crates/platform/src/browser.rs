@@ -13,16 +13,21 @@ use http::header::{HOST, ORIGIN};
 use http::{HeaderMap, HeaderValue, Uri};
 
 /// Domains in which the owner of a web page cannot give a name an address.
-const TRUSTED_DOMAINS: [&str; 12] = [
-    // Reserved for private networks, such as in `host.docker.internal`.
+const TRUSTED_DOMAINS: [&str; 17] = [
+    // Names of private networks, such as `host.docker.internal`.
     "localhost",
     "localdomain",
     "internal",
+    "local",
+    "test",
+    "lan",
+    "home",
+    "corp",
     "home.arpa",
-    // Kubernetes and Podman.
-    "cluster.local",
+    // Kubernetes, Consul and Podman.
     "svc",
     "default",
+    "consul",
     "dns.podman",
     // Load balancers, function URLs and LocalStack, whose providers choose the addresses.
     "amazonaws.com",
@@ -162,6 +167,8 @@ mod tests {
             "frontend-1:8080",
             "frontend.shop_default:8080",
             "host.docker.internal:8080",
+            "carnax.shop.local",
+            "carnax.service.consul",
             "carnax.default",
             "carnax.team-1",
             "carnax.prod.svc",
@@ -189,7 +196,6 @@ mod tests {
             "notamazonaws.com",
             "example.xn--p1ai",
             "carnax.prod",
-            "printer.local",
             "a.carnax.example.com",
             "notcorp.example",
         ] {

@@ -105,5 +105,3 @@ pub const BATCH_LINKS: u32 = V0_7;
 
 /// The level of version 0.8.
 pub const V0_8: u32 = 17;
-/// A frontend can wait until a change of access is in the backup.
-pub const REQUESTED_BACKUPS: u32 = V0_8;

@@ -165,7 +165,7 @@ pub use self::tails::{TAIL_SLICES_MAX, TAILS_MAX, TailChanges, TailFetch, TailSl
 pub use self::token::{CreateToken, FindToken, TokenFound};
 pub use self::topic::{
     AlterTopic, CreateTopic, DeletedTopicPage, DeletedTopicSummary, DescribeHoles, DescribeTopic,
-    ListDeletedTopics, ListTopics, PurgeTopic, TopicDescription, TopicPage, UndeleteTopic,
+    FindUnexpired, ListDeletedTopics, ListTopics, PurgeTopic, TopicDescription, TopicPage, UndeleteTopic,
 };
 pub use self::topic_config::attributes::{EntryAttributes, ValueType};
 pub use self::topic_config::table_types::{ColumnType, TABLE_TYPES_BYTES_MAX, TableTypes};

@@ -107,6 +107,14 @@ pub struct DescribeHoles {
     pub topic: TopicRef,
 }
 
+/// Returns for each partition the first offset that a retention would keep at a time (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindUnexpired {
+    pub topic: TopicRef,
+    pub retention_ms: u64,
+    pub time: Timestamp,
+}
+
 /// Lists the deleted topics that can be brought back, in order of their ids (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListDeletedTopics {
@@ -157,6 +165,7 @@ calls! {
     AlterTopic => TopicDescription;
     DescribeTopic => TopicDescription;
     DescribeHoles => TopicDescription;
+    FindUnexpired => Vec<Offset>;
     ListTopics => TopicPage;
     ListDeletedTopics => DeletedTopicPage;
     UndeleteTopic => TopicDescription;

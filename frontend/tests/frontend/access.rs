@@ -35,7 +35,7 @@ pub fn on_all_topics() -> Grant {
 }
 
 pub fn on_all_groups() -> Grant {
-    on_groups(&[Operation::Group, Operation::Describe], "")
+    on_groups(&[Operation::Group, Operation::Alter, Operation::Describe], "")
 }
 
 /// Creates tokens with the token of an administrator.

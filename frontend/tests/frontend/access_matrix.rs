@@ -122,7 +122,6 @@ fn sufficient(route: &Route) -> Vec<Vec<Grant>> {
                     | "/v1/groups/{group}/offsets"
                     | "/v1/groups/{group}/offsets/reset"
                     | "/v1/queues/{queue}/receive"
-                    | "/v1/queues/{queue}/declare"
                     | "/v1/queues/{queue}/purge"
                     | "/v1/queues/{queue}/reset",
                 )
@@ -133,7 +132,8 @@ fn sufficient(route: &Route) -> Vec<Vec<Grant>> {
             };
             let is_group = matches!(route.permission, Permission::Group(_));
             let kind = if is_group { ResourceType::Group } else { ResourceType::TransactionalId };
-            let operations = including(operation, kind, &[Operation::Group, Operation::Describe]).into_iter();
+            let on_group = [Operation::Group, Operation::Alter, Operation::Describe];
+            let operations = including(operation, kind, &on_group).into_iter();
             operations
                 .map(|operation| [vec![on_groups(&[operation], PREFIX)], reads.clone()].concat())
                 .collect()
@@ -159,6 +159,11 @@ fn sufficient(route: &Route) -> Vec<Vec<Grant>> {
                 vec![vec![on_topics(&[Operation::Read], OTHER)]]
             }
             ("post", "/v1/append") => vec![vec![on_topics(&[Operation::Write], PREFIX)]],
+            ("post", "/v1/queues/{queue}/declare") => {
+                let with_topic =
+                    |operation| vec![on_groups(&[operation], PREFIX), on_topics(&[Operation::Read], PREFIX)];
+                [Operation::Group, Operation::Alter].map(with_topic).into()
+            }
             ("post", "/v1/fetch") => vec![vec![on_topics(&[Operation::Read], PREFIX)]],
             ("patch", "/v1/topics/{topic}") => vec![vec![on_topics(&[Operation::Alter], PREFIX)]],
             unknown => panic!("{unknown:?} checks its permission itself: add its grants to this test"),

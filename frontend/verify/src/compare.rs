@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use carnax_core::checksum;
 use carnax_core::id::{Incarnation, SegmentId, SegmentNumber};
 use carnax_core::object_key::{
-    ArchiveKey, BOOTSTRAP, BackupOffKey, INCARNATION, PageKey, SegmentKey, SnapshotKey, SnapshotPartKey,
+    ArchiveKey, BOOTSTRAP, BackupOffKey, INCARNATION, PageKey, SERVER_KEY, SegmentKey, SnapshotKey,
+    SnapshotPartKey,
 };
 use carnax_frontend_log::append::PUT_ALLOWANCES;
 use carnax_rpc::MissingObjects;
@@ -112,8 +113,18 @@ impl KnownObjects {
     }
 
     fn classify_other(&self, text: &str) -> Verdict {
-        if [BOOTSTRAP, INCARNATION, MARKS, HEARTBEAT, FENCE, STANDBY, STANDBY_REPORT, PUT_ALLOWANCES]
-            .contains(&text)
+        if [
+            BOOTSTRAP,
+            INCARNATION,
+            SERVER_KEY,
+            MARKS,
+            HEARTBEAT,
+            FENCE,
+            STANDBY,
+            STANDBY_REPORT,
+            PUT_ALLOWANCES,
+        ]
+        .contains(&text)
             || text.starts_with(MissingObjects::KEY_PREFIX)
         {
             return Verdict::Cluster;
@@ -221,6 +232,7 @@ mod tests {
         for (key, verdict) in [
             (BOOTSTRAP.to_owned(), Verdict::Cluster),
             (INCARNATION.to_owned(), Verdict::Cluster),
+            (SERVER_KEY.to_owned(), Verdict::Cluster),
             (archive(OWN).to_string(), Verdict::Backup),
             (BackupOffKey { incarnation: OWN, term: 3, applied: LogIndex(9) }.to_string(), Verdict::Backup),
             (archive(Incarnation(3)).to_string(), Verdict::Later),

@@ -39,16 +39,6 @@ data "aws_iam_policy_document" "function" {
     actions   = contains(local.readers, each.key) ? ["s3:GetObject"] : ["s3:GetObject", "s3:PutObject"]
     resources = each.key == "glue" ? [for folder in ["cluster", "tables/*/metadata"] : "${local.log_arn}${folder}/*"] : [var.log_objects_arn]
   }
-  # The publisher calls no metadata node, and the key would make it an administrator.
-  dynamic "statement" {
-    for_each = each.key == "glue" ? [1] : []
-    content {
-      sid       = "NeverReadTheServerKey"
-      effect    = "Deny"
-      actions   = ["s3:GetObject"]
-      resources = ["${local.log_arn}cluster/server-key.json"]
-    }
-  }
   # Without this permission, S3 returns 403 instead of 404 for missing objects.
   statement {
     sid       = "DetectMissingObjects"

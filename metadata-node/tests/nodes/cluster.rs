@@ -270,7 +270,7 @@ impl TestCluster {
         let http = &self.nodes[node].http;
         let address = wait_for_ok("an HTTP port", async || http.get().copied().ok_or("closed")).await;
         let mut connection =
-            wait_for_ok("the HTTP port", async || self.network.connect(&address.to_string()).await).await;
+            wait_for_ok("the HTTP port", async || network().connect(&address.to_string()).await).await;
         connection.write_all(b"GET /readyz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
         let mut response = String::new();
         connection.read_to_string(&mut response).await.unwrap();

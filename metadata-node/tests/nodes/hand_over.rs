@@ -7,7 +7,7 @@ use carnax_object_store::{FaultStore, ObjectStore, Verb};
 use carnax_rpc::bucket::MarkBucket;
 use carnax_test_support::{simulate, wait_for_ok};
 
-use crate::cluster::TestCluster;
+use crate::cluster::{TIMEOUT, TestCluster};
 
 const WRITES: [Verb; 2] = [Verb::PutIfAbsent, Verb::CompareAndSwap];
 
@@ -52,7 +52,8 @@ fn leadership_stays_while_no_node_has_the_store() {
         let mut attempts = tokio::time::interval(Duration::from_secs(1));
         for _ in 0..30 {
             attempts.tick().await;
-            cluster.call(MarkBucket { unless_at: None }).await.unwrap_err();
+            let leader = cluster.channel(cluster.leader().await);
+            leader.call(MarkBucket { unless_at: None }, TIMEOUT).await.unwrap_err();
         }
         assert_eq!(cluster.wait_for_voters(3).await.term, term);
     });

@@ -73,12 +73,16 @@ fn a_new_cluster_refuses_strangers_and_elects_a_leader_without_the_store() {
         let mut writer = Writer::open(&cluster, "t").await;
 
         cluster.store.deny(&[Verb::Get, Verb::Head, Verb::List, Verb::PutIfAbsent, Verb::CompareAndSwap]);
-        for node in 0..3 {
-            cluster.stop_node(node).await;
-            cluster.start_node(node);
-            cluster.wait_for_voters(3).await;
-            writer.commit(&cluster).await;
-        }
+        let leader = cluster.leader().await;
+        let restarted = (leader + 1) % 3;
+        cluster.stop_node(restarted).await;
+        cluster.start_node(restarted);
+        let is_ready = async || cluster.readiness(restarted).await.starts_with("HTTP/1.1 200");
+        wait_until("the restarted node", is_ready).await;
+
+        // The next leader needs the vote of the restarted node.
+        cluster.kill_node(leader);
+        writer.commit(&cluster).await;
         assert!(refuses_strangers(&cluster).await);
     });
 }

@@ -3,6 +3,7 @@ const TRACE_OF_LOSS = /null|\{\}|\{"0":/;
 /** Integers of up to 15 digits are exact as numbers. */
 const LONG_INTEGER = /[:,[]\s*-?\d{16}|^-?\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const PLAIN_TYPES = ['Object', 'Array', 'String', 'Boolean'];
 const ADVICE = ', which JSON cannot hold: convert it first, such as to text, an array or base64';
 
 /** The bytes of a value, if it consists of bytes. */
@@ -29,22 +30,22 @@ export function jsonText(value: unknown, subject: string): string {
   return value !== null && TRACE_OF_LOSS.test(text) ? checkedJsonText(value, subject) : text;
 }
 
-/** Parses JSON. An integer that a number would round becomes a `bigint`. */
+/** Parses JSON. An integer that a number may round, beyond 2⁵³ − 1, becomes a `bigint`. */
 export function parseJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (!LONG_INTEGER.test(text)) return value;
 
   // Node.js 20 does not give a reviver the text of a number, so such numbers pass as marked strings.
   const mark = crypto.randomUUID();
-  const marked = text.replace(STRING_OR_NUMBER, token => (isRoundedInteger(token) ? `"${mark}${token}"` : token));
+  const marked = text.replace(STRING_OR_NUMBER, token => (isUnsafeInteger(token) ? `"${mark}${token}"` : token));
   if (marked.length === text.length) return value;
   return JSON.parse(marked, (_, part: unknown) => {
     return typeof part === 'string' && part.startsWith(mark) ? BigInt(part.slice(mark.length)) : part;
   });
 }
 
-function isRoundedInteger(token: string): boolean {
-  return /^-?\d{16,}$/.test(token) && String(Number(token)) !== token;
+function isUnsafeInteger(token: string): boolean {
+  return /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token));
 }
 
 function checkedJsonText(value: unknown, subject: string): string {
@@ -60,9 +61,15 @@ function checkedJsonText(value: unknown, subject: string): string {
 /** Names a value that JSON cannot hold. `part` is the result of its `toJSON`, if it has that method. */
 function lossOf(original: unknown, part: unknown): string | undefined {
   if (bytesOf(part)) return 'bytes';
-  if (typeof part === 'number' && !Number.isFinite(part)) return String(part);
-  if (original instanceof Date && part === null) return 'an invalid Date';
-  // These keep their contents outside of their fields.
-  const opaque = [Set, Map, WeakSet, WeakMap, Promise, RegExp, Blob].find(type => part instanceof type);
-  return opaque && `a ${opaque.name}`;
+  // Unlike `instanceof`, the tag also identifies the values of another realm, as in Jest.
+  const type = typeOf(part);
+  if (type === 'Number') return Number.isFinite(Number(part)) ? undefined : String(part);
+  if (part === null) return typeOf(original) === 'Date' ? 'an invalid Date' : undefined;
+  // A `Set` or an `Error` keeps its contents outside of its fields.
+  const isOpaque = typeof part === 'object' && !PLAIN_TYPES.includes(type) && Object.keys(part).length === 0;
+  return isOpaque ? `an object of the type ${type}` : undefined;
+}
+
+function typeOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice('[object '.length, -1);
 }

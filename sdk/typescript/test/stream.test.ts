@@ -108,7 +108,7 @@ test('a failed writer and a dead one end the stream with an error', async () => 
     invalid
       .writable()
       .getWriter()
-      .write(1n as unknown as string),
+      .write(NaN as unknown as string),
     TypeError,
   );
   await assert.rejects(read(invalid), { code: 'stream_failed' });

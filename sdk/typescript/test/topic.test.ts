@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { runInNewContext } from 'node:vm';
 
 import { Carnax, CarnaxError, type ReadRecord } from '../src/index.js';
 import { type Server, startServer } from './server.js';
@@ -209,7 +210,11 @@ test('invalid arguments are refused', async () => {
 test('a value that JSON would change is refused, and deletes no key', async () => {
   const topic = carnax.topic('lossy');
   await topic.create();
-  const lossy = [NaN, Infinity, -Infinity, new Date('never'), new Set([1]), new Map([[1, 2]]), Promise.resolve(1), /a/];
+  const lossy = [
+    ...[NaN, Infinity, -Infinity, new Number(NaN), new Date('never'), Promise.resolve(1), /a/, new Error('lost')],
+    ...[new Set([1]), new Map([[1, 2]]), new Set([1]).values(), new URLSearchParams('a=1'), new Headers({ a: '1' })],
+    ...(runInNewContext('[new Date(NaN), new Set([1])]') as unknown[]),
+  ];
   for (const value of lossy.flatMap(part => [part, { part }, [[part]]])) {
     await assert.rejects(topic.append({ key: 'k', value }), /which JSON cannot hold/);
   }
@@ -219,11 +224,11 @@ test('a value that JSON would change is refused, and deletes no key', async () =
   assert.deepEqual((await topic.read().next()).value?.value, { ...value, time: '1970-01-01T00:00:00.000Z' });
 });
 
-test('an integer that a number would round is read and written as a bigint', async () => {
+test('an integer that a number may round is read and written as a bigint', async () => {
   const topic = carnax.topic('integers');
   await topic.create();
-  const unchanged = { text: 'a\\",9007199254740993', fraction: 0.1234567890123456, large: 2 ** 60, huge: 1e300 };
-  const value = { id: 9007199254740993n, list: [-12345678901234567890123n], ...unchanged };
+  const unchanged = { text: 'a\\",9007199254740993', fraction: 0.1234567890123456, large: 2 ** 53 - 1, huge: 1e300 };
+  const value = { id: 9007199254740993n, list: [-12345678901234567890123n, 1799215278123456800n], ...unchanged };
   await topic.append({ value });
   assert.deepEqual((await topic.read().next()).value?.value, value);
 

@@ -54,6 +54,7 @@ DIFFERENCES: dict[str, list[Scenario | Recorded | Wire]] = {
     "Frontends are added and removed": [frontends, load_balancer],
     # Records
     "The message formats from before": [holes, Recorded("Messages of the formats 0 and 1"), Recorded("ListOffsets 0")],
+    "[Retention]": [Wire("configs", "retention_counts_from_the_append_of_a_batch_with_old_timestamps")],
     "[Key compaction]": [recent_records],
     "There are no leader epochs": [frontends, Recorded("There are no leader epochs")],
     "The partitions of a fetch": [holes, Recorded("The partitions of a fetch share")],

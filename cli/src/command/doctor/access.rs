@@ -23,5 +23,9 @@ pub(super) async fn check(global: &GlobalOptions, findings: &mut Findings<'_>) -
     let error = anyhow!(
         "users, ACLs or lock-outs are stored, but ignored: the server admits requests without credentials"
     );
-    findings.add("access", Err(error), "run `carnax token create --grant admin`, which closes the server")
+    findings.add(
+        "access",
+        Err(error),
+        "run `carnax token create --grant admin`, which closes the server, or remove them",
+    )
 }

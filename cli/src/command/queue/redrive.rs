@@ -162,7 +162,7 @@ impl Redrive {
     ) -> anyhow::Result<()> {
         let admin = client.admin();
         let progress = redrive_queue(&queue.name).to_string();
-        put_progress(&admin, &progress, topic).await?;
+        put_progress(client, &progress, topic).await?;
         if queue.dead > 0 {
             message(&format!(
                 "warning: run again for {} not yet in {topic}",
@@ -284,7 +284,7 @@ fn parse_chosen(text: &str) -> anyhow::Result<Chosen> {
 }
 
 /// Creates the queue of the progress, or moves it to a new dead-letter topic.
-async fn put_progress(admin: &Admin, progress: &str, topic: &str) -> anyhow::Result<()> {
+async fn put_progress(client: &Client, progress: &str, topic: &str) -> anyhow::Result<()> {
     let config = QueueConfig {
         lease_ms: LEASE_MS,
         deliveries_max: limits::QUEUE_DELIVERIES_MAX,
@@ -292,21 +292,20 @@ async fn put_progress(admin: &Admin, progress: &str, topic: &str) -> anyhow::Res
         dead_letter_topic: None,
     };
     let config = config.to_entries();
-    match admin.queue_details(progress).await {
-        Ok(existing) => {
-            let is_progress =
-                config.iter().all(|(name, value)| existing.queue.config.get(name) == Some(value));
-            ensure!(
-                is_progress,
-                "queue {progress} exists with other settings, and cannot store the progress"
-            );
+    let settings = config.iter().fold(PutQueue::new([topic]), |queue, (name, value)| queue.set(name, value));
+    let existing = match client.admin().queue_details(progress).await {
+        // Unlike a change, this needs only the grant `group`.
+        Err(error) if error.is(ErrorCode::QueueNotFound) => {
+            return Ok(client.queue(progress).declare(&settings).await?);
         }
-        Err(error) if error.is(ErrorCode::QueueNotFound) => {}
-        Err(error) => return Err(error.into()),
+        existing => existing?.queue,
+    };
+
+    let is_progress = config.iter().all(|(name, value)| existing.config.get(name) == Some(value));
+    ensure!(is_progress, "queue {progress} exists with other settings, and cannot store the progress");
+    if !existing.topics.iter().map(TopicName::as_str).eq([topic]) {
+        client.admin().put_queue(progress, &settings).await?;
     }
-    let settings =
-        config.into_iter().fold(PutQueue::new([topic]), |queue, (name, value)| queue.set(name, value));
-    admin.put_queue(progress, &settings).await?;
     Ok(())
 }
 

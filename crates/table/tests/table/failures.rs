@@ -46,8 +46,8 @@ fn a_mostly_failing_column_is_reported_until_the_advised_rewrite() {
     let mut database = Database::new();
     database
         .pin("it's", "long")
-        .pin("n", "long")
         .export(&[r#"{"it's":1234,"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#])
+        .pin("n", "long")
         .export(&[r#"{"it's":"a","n":"b"}"#]);
     assert_eq!(database.failed(), json!({"it's": 1, "n": 1}));
     assert_eq!(database.bucket.table.doubts("t", &[]), []);
@@ -101,8 +101,10 @@ fn a_column_is_judged_by_its_values_and_not_by_the_rows_without_one() {
 #[test]
 fn the_values_of_a_column_leave_its_count_with_their_files() {
     let values = [[r#"{"n":1}"#; 10], [r#"{"other":1}"#; 10], [r#"{"n":"a"}"#; 10]].concat();
-    let (log, mut bucket) = (plain(&values), Bucket::new());
-    bucket.append(&log[..10]).append(&log[10..20]).append(&log[20..22]);
+    let log = plain(&values);
+    let mut database = Database::new();
+    let bucket = &mut database.pin("n", "long").export(&values[..10]).bucket;
+    bucket.append(&log[10..20]).append(&log[20..22]);
     assert_eq!(bucket.table.doubts("t", &[]), []);
     bucket.commit(&Change::Expire { before_ms: 10 });
     assert_eq!(bucket.table.doubts("t", &[])[0].kind, "failed_values");

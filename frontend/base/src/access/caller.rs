@@ -309,6 +309,7 @@ impl Caller {
             return Err(problem);
         }
         let name = &principal.name;
+        let remedy = format!("an administrator can run: {}", granting_command(name, operation, resource));
         let detail = match (
             permissions.decide(operation, resource),
             proof,
@@ -316,13 +317,9 @@ impl Caller {
         ) {
             (Decision::Denied(acl), ..) => format!("{name} may not {operation} {shown}: ACL `{acl}`"),
             (Decision::NoMatch, Proof::Token(_), Some(grant)) => {
-                format!("access token {} does not allow {grant} on {shown}", principal.account)
+                format!("access token {} does not allow {grant} on {shown}; {remedy}", principal.account)
             }
-            (Decision::NoMatch, Proof::Iam, _) => format!(
-                "the ACLs of {name} do not allow {operation} on {shown}; an administrator can run: {}",
-                granting_command(name, operation, resource)
-            ),
-            _ => format!("the ACLs of {name} do not allow {operation} on {shown}"),
+            _ => format!("the ACLs of {name} do not allow {operation} on {shown}; {remedy}"),
         };
         self.note(operation.as_str(), resource, Some(&detail));
         Err(Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::MissingPermission))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::backup::RequestBackup;
-use carnax_rpc::{CreateToken, FindToken, TokenDescription, level};
+use carnax_rpc::{CreateToken, FindToken, TokenDescription};
 use tokio::time::{sleep, timeout};
 
 use super::caller::Caller;
@@ -96,7 +96,6 @@ impl Access {
     }
 
     async fn complete_backup(&self) -> Result<(), Problem> {
-        self.client.check_level(level::REQUESTED_BACKUPS, "an immediate backup").await?;
         let request = || self.client.idempotent_command(RequestBackup {});
 
         let mut progress = request().await.map_err(CommandError::into_problem)?;

@@ -115,9 +115,9 @@ pub(crate) async fn alter(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(BackupHeader, Json<TokenDescription>), Failure> {
-    services.access.check_enforced(&caller)?;
     let id = token_id(&token)?;
     let request: AlterTokenRequest = read_document(&services, body, &headers).await?;
+    services.access.check_enforced(&caller)?;
     let valid = match request.expires_in_ms {
         None => None,
         Some(None) => Some(Validity::Unlimited),

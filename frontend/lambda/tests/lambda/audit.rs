@@ -20,13 +20,15 @@ async fn the_log_begins_with_the_first_token_and_names_the_caller_of_a_function(
     let body = json!({"grants": [grant]}).to_string();
     let created = call(&function, &function_url("POST", "/v1/tokens", "", Some(&body))).await;
     let token: carnax_core::access::Token = created["token"].as_str().unwrap().parse().unwrap();
-    let mut delete = function_url("DELETE", "/v1/topics/t", "", None);
-    delete["headers"]["authorization"] = format!("Bearer {}", token.reveal()).into();
-    call(&function, &delete).await;
+    let with_token = |mut event: Value| {
+        event["headers"]["authorization"] = format!("Bearer {}", token.reveal()).into();
+        event
+    };
+    call(&function, &with_token(function_url("DELETE", "/v1/topics/t", "", None))).await;
     drop(function);
 
     let fetch = function_url("GET", "/v1/topics/__audit/partitions/0/records", "encoding=json", None);
-    let log = call(&Function::start(&metadata, &[]).await, &fetch).await;
+    let log = call(&Function::start(&metadata, &[]).await, &with_token(fetch)).await;
     let fields = |record: &Value| {
         json!(["action", "outcome", "principal", "address"].map(|name| &record["value"][name]))
     };

@@ -122,7 +122,7 @@ async fn what_the_state_refuses_is_refused_alike() {
     }
 
     // The route's own permission is not enough: the handler asks for the topics of the queue.
-    let token = Tokens::new(&frontend).await.create(vec![on_groups(&[Operation::Group], "q")]).await;
+    let token = Tokens::new(&frontend).await.create(vec![on_groups(&[Operation::Alter], "q")]).await;
     let bearer = format!("Bearer {token}");
     for (path, body) in [("/v1/queues/q/purge", ""), ("/v1/queues/q/reset", r#"{"to":"latest"}"#)] {
         let refused = refusal(&frontend, "POST", path, &[("authorization", &bearer)], body).await;

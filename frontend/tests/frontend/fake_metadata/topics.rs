@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
 use carnax_rpc::keys::{LocateKey, NoteCheckedKeys};
-use carnax_rpc::{DescribeHoles, DescribeTopic, ListTopics};
+use carnax_rpc::{DescribeHoles, DescribeTopic, FindUnexpired, ListTopics};
 
 use super::{FakeMetadata, Inner, command, handler};
 
@@ -31,6 +31,10 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(handler(inner, |inner: &Inner, request: &DescribeHoles| {
             inner.check_quorum()?;
             answer::describe_holes(&inner.log().state, request)
+        }))
+        .unary(handler(inner, |inner: &Inner, request: &FindUnexpired| {
+            inner.check_quorum()?;
+            answer::find_unexpired(&inner.log().state, request)
         }))
         .unary(handler(inner, |inner: &Inner, request: &DescribeTopic| {
             inner.topic_queries.fetch_add(1, Ordering::SeqCst);

@@ -331,3 +331,18 @@ async fn kafkas_internal_topics_are_not_created() {
     }
     frontend.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn retention_counts_from_the_append_of_a_batch_with_old_timestamps() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    kafka.call(9, &produce("t", batch(&["of 1970"], Compression::None))).await;
+    frontend.clock.advance(Duration::from_mins(30));
+
+    for (minutes, expired) in [(31, 0), (29, 1)] {
+        let change = serde_json::json!({"config": {"retention.ms": (minutes * 60_000).to_string()}});
+        let plan = frontend.call("PATCH", "/v1/topics/t?dry_run=true", &[], change.to_string()).await.json();
+        assert_eq!(plan["removes"]["records"], expired, "{plan}");
+    }
+}

@@ -239,3 +239,18 @@ async fn an_erasure_removes_the_error_texts_of_its_jobs_and_no_others() {
     assert!(!job(&jobs[0]).await.to_string().contains("no such customer"));
     assert_eq!(job(&jobs[1]).await["error"], "no such customer");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_erased_letter_does_not_return_with_its_deleted_topic() {
+    let frontend = start_with_queue(config()).await;
+    reject(&frontend, &["a1", "b1"]).await;
+    worker(&frontend).work().await.unwrap();
+    let id = frontend.get("/v1/topics/dead").await.ok()["topic_id"].take();
+    assert!(frontend.call("DELETE", "/v1/topics/dead", &[], "").await.status.is_success());
+
+    let started = frontend.post("/v1/topics/jobs/erasures", json!({"keys": ["a"]})).await.json();
+    assert_eq!(after_erasure(&frontend, &started).await, json!(["copies", 2, 0]));
+    let undelete = format!("/v1/deleted-topics/dead/{}/undelete", id.as_str().unwrap());
+    frontend.post(&undelete, json!({})).await.ok();
+    assert_eq!(frontend.values("dead").await, ["b1"]);
+}

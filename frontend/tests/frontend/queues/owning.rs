@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::access::Operation::{Describe, Group, Read};
+use carnax_core::access::Operation::{Alter, Describe, Group, Read};
 use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::{FaultStore, MemoryStore};
 use serde_json::{Value, json};
@@ -123,8 +123,8 @@ async fn an_alteration_changes_only_what_it_names() {
 
     let tokens = Tokens::new(&frontend).await;
     let observer = tokens.create(vec![on_groups(&[Describe], "work")]).await;
-    let blind = tokens.create(vec![on_groups(&[Group], "work")]).await;
-    let reader = tokens.create(vec![on_groups(&[Group], "work"), on_topics(&[Read], "jobs")]).await;
+    let blind = tokens.create(vec![on_groups(&[Alter], "work")]).await;
+    let reader = tokens.create(vec![on_groups(&[Alter], "work"), on_topics(&[Read], "jobs")]).await;
     let change = r#"{"config":{"lease.ms":1000}}"#;
     for token in [&observer, &blind] {
         tokens.call("PATCH", WORK, token, change).await.problem("forbidden");
@@ -211,10 +211,13 @@ async fn each_way_to_discard_all_letters_needs_the_same_grants() {
         kill(&frontend, &["a"]).await;
         let tokens = Tokens::new(&frontend).await;
         let observer = tokens.create(vec![on_groups(&[Describe], "work"), on_topics(&[Read], "jobs")]).await;
-        let owner = tokens.create(vec![on_groups(&[Group], "work"), on_topics(&[Read], "jobs")]).await;
+        let worker = tokens.create(vec![on_groups(&[Group], "work"), on_topics(&[Read], "jobs")]).await;
+        let owner = tokens.create(vec![on_groups(&[Alter], "work"), on_topics(&[Read], "jobs")]).await;
 
         let path = format!("{WORK}{path}");
-        tokens.call(method, &path, &observer, body).await.problem("forbidden");
+        for token in [&observer, &worker] {
+            tokens.call(method, &path, token, body).await.problem("forbidden");
+        }
         assert_eq!(tokens.call(method, &path, &owner, body).await.ok()["counts"]["dead"], 0, "{path}");
     }
 }

@@ -197,7 +197,7 @@ pub(super) fn pending_erasures(state: &State, now: Timestamp, backup_start: LogI
         let pending = match &erasure.search {
             // Its table is searched if the topic returns, and dropped otherwise.
             Some(_) if erasure.stage == ErasureStage::Table && topic.deletion.is_some() => return None,
-            Some(_) if state.erasure.keys.awaits_originals(erasure) => return None,
+            Some(_) if state.erasure.keys.waits_for_originals(erasure) => return None,
             // Each failed step is a report, so the time of the last one says nothing.
             Some(Search { failure: Some(_), .. }) => Pending::new(Work::FailedKeySearch),
             Some(_) => Pending::new(Work::KeySearch).since(erasure.updated),
@@ -251,7 +251,7 @@ pub(super) fn due_erasures(state: &State, now: Timestamp) -> impl Iterator<Item 
 fn need<'a>(state: &'a State, id: ErasureId, erasure: &KeyErasure) -> Option<Need<'a>> {
     erasure.search.as_ref()?;
     let topic = state.topics.get(id.topic)?;
-    if state.erasure.keys.awaits_originals(erasure) {
+    if state.erasure.keys.waits_for_originals(erasure) {
         return Some(Need::Wait(ErasureWait::Originals));
     }
     if erasure.stage == ErasureStage::Table {

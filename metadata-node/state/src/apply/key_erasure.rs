@@ -10,7 +10,7 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_RANGES_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX,
     ERASURES_MAX, EraseKeys, ErasureCounts, ErasureId, ErasureProgress, ErasureReported, ErasureStage,
-    KeyCounts, KeyFindings, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX, TopicRef,
+    KeyCounts, KeyFindings, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
 };
 
 use super::commit::stale_incarnation;
@@ -236,17 +236,16 @@ impl State {
         }
     }
 
-    /// The topics that can have dead letters of a topic's records, also letters of such letters.
+    /// The topics that can have dead letters of a topic's records, also letters of such letters. Deleted ones count, because
+    /// they can return.
     fn dead_letter_topics<'a>(&'a self, id: TopicId, topic: &'a Topic) -> BTreeMap<TopicId, &'a Topic> {
         let mut found = BTreeMap::new();
         let mut sources = vec![topic];
         while let Some(source) = sources.pop() {
             let queues = self.groups.queues.of_topic(&source.name);
-            for name in queues.filter_map(|queue| queue.config.dead_letter_topic.clone()) {
-                if let Ok((letters_id, letters)) = self.topics.resolve(&TopicRef { name, id: None })
-                    && letters_id != id
-                    && found.insert(letters_id, letters).is_none()
-                {
+            let names = queues.filter_map(|queue| queue.config.dead_letter_topic.as_ref());
+            for (letters_id, letters) in names.flat_map(|name| self.topics.with_name(name)) {
+                if letters_id != id && found.insert(letters_id, letters).is_none() {
                     sources.push(letters);
                 }
             }
@@ -257,7 +256,7 @@ impl State {
     /// Leaves the stages in which nothing is left to search.
     fn end_finished_search(&mut self, id: ErasureId, at: Moment) {
         let erasures = &mut self.erasure.keys;
-        if erasures.0.get(&id).is_some_and(|erasure| erasures.awaits_originals(erasure)) {
+        if erasures.0.get(&id).is_some_and(|erasure| erasures.waits_for_originals(erasure)) {
             return;
         }
         let Some((erasure, topic)) = erasures.0.get_mut(&id).zip(self.topics.get(id.topic)) else { return };

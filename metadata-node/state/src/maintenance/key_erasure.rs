@@ -108,7 +108,7 @@ impl KeyErasures {
     }
 
     /// Whether an erasure of dead letters has to wait: a job can get a letter until its record is gone.
-    pub(crate) fn awaits_originals(&self, erasure: &KeyErasure) -> bool {
+    pub(crate) fn waits_for_originals(&self, erasure: &KeyErasure) -> bool {
         let origin = erasure.origin.as_ref().and_then(|origin| self.0.get(&origin.erasure));
         origin.is_some_and(|origin| origin.stage == ErasureStage::Log)
     }

@@ -22,6 +22,9 @@ const TLS_HANDSHAKE_RECORD: u8 = 0x16;
 const RELOAD_WAIT: Duration = Duration::from_millis(250);
 /// How long a connection without the key can outlast the moment from which the key is required.
 const WITHOUT_KEY_TIME: Duration = Duration::from_millis(500);
+/// How long a caller has to begin its handshake while the key is not required. One without the key may only be probing the port,
+/// and then waits for the server to speak first.
+const FIRST_BYTE_WAIT: Duration = Duration::from_millis(50);
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Where a server gets the key of its cluster.
@@ -97,8 +100,9 @@ impl Acceptor for KeyAcceptor {
     fn accept(self: Arc<Self>, connection: Connection) -> BoxFuture<'static, io::Result<Connection>> {
         Box::pin(async move {
             let mut connection = BufReader::with_capacity(1, connection);
-            let first = connection.fill_buf().await?.first().copied().ok_or(io::ErrorKind::UnexpectedEof)?;
-            if first != TLS_HANDSHAKE_RECORD {
+            let is_silent =
+                !self.is_required().await && timeout(FIRST_BYTE_WAIT, connection.fill_buf()).await.is_err();
+            if is_silent || !begins_handshake(&mut connection).await? {
                 return Ok(self.until_key_is_required(connection));
             }
 
@@ -115,12 +119,16 @@ impl Acceptor for KeyAcceptor {
 }
 
 impl KeyAcceptor {
+    async fn is_required(&self) -> bool {
+        matches!(self.0.key().await, Ok(Some(ServerKey { is_required: true, .. })))
+    }
+
     /// The caller may have got the key by then, and proves it with its next connection. Or the source has lost the key.
     fn until_key_is_required(self: Arc<Self>, mut connection: impl Duplex) -> Connection {
         let (served, mut forwarded) = tokio::io::duplex(BUFFER_BYTES);
         let required = async move {
             tokio::time::sleep(WITHOUT_KEY_TIME).await;
-            while !matches!(self.0.key().await, Ok(Some(ServerKey { is_required: true, .. }))) {
+            while !self.is_required().await {
                 tokio::time::sleep(WITHOUT_KEY_TIME).await;
             }
             self.0.reload().await;
@@ -136,6 +144,11 @@ impl KeyAcceptor {
         });
         Connection::of(Peer::WithoutKey, served)
     }
+}
+
+async fn begins_handshake(connection: &mut BufReader<Connection>) -> io::Result<bool> {
+    let first = connection.fill_buf().await?.first().ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok(*first == TLS_HANDSHAKE_RECORD)
 }
 
 async fn prove(key: &ServerKey, connection: Connection) -> io::Result<Connection> {

@@ -90,3 +90,13 @@ async fn a_connection_without_the_key_ends_once_the_key_is_required() {
     connection.read_to_string(&mut replies).await.unwrap();
     assert_eq!(replies, "refused");
 }
+
+/// Nodes of version 0.7 probe their peers in this way.
+#[tokio::test]
+async fn a_server_speaks_first_until_the_key_is_required() {
+    let listener = network(key(1, false), key(1, false)).listen("127.0.0.1:0").await.unwrap();
+    let address = listener.local_address().unwrap().to_string();
+    tokio::spawn(serve(listener));
+
+    assert_eq!(TcpNetwork.connect(&address).await.unwrap().read_u8().await.unwrap(), b'r');
+}

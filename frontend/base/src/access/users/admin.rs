@@ -44,7 +44,9 @@ impl Access {
         command: ChangeAcls,
     ) -> BoxFuture<'a, Result<BackupState, Problem>> {
         Box::pin(async move {
-            self.check_enforced(caller)?;
+            if !command.add.is_empty() {
+                self.check_enforced(caller)?;
+            }
             check_count("ACLs", command.add.len() + command.remove.len(), REQUEST_ACLS_MAX)?;
             let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
             checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
@@ -67,12 +69,11 @@ impl Access {
         command: AlterUsers,
     ) -> BoxFuture<'a, Result<ChangedUsers, Problem>> {
         Box::pin(async move {
-            self.check_enforced(caller)?;
             check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
             command
                 .changes
                 .iter()
-                .try_for_each(|(principal, change)| self.check_change(principal, change))?;
+                .try_for_each(|(principal, change)| self.check_change(caller, principal, change))?;
             self.client.check_level(level::ACLS, "a user").await?;
 
             let altered = self.client.command(command).await.map_err(refusal)?;
@@ -92,9 +93,9 @@ impl Access {
         principal: &str,
         reason: Option<String>,
     ) -> Result<BackupState, Problem> {
-        self.check_enforced(caller)?;
         check_disabled(principal, reason.as_deref())?;
         if reason.is_some() {
+            self.check_enforced(caller)?;
             self.check_restrictable(principal)?;
         }
         self.client.check_level(level::DISABLED_PRINCIPALS, "a disabled principal").await?;
@@ -124,13 +125,15 @@ impl Access {
     }
 
     /// Deletions are always allowed.
-    fn check_change(&self, principal: &str, change: &UserChange) -> Result<(), Problem> {
+    fn check_change(&self, caller: &Caller, principal: &str, change: &UserChange) -> Result<(), Problem> {
         match change {
             UserChange::SetCredential(_) if iam::is_reserved(principal) => Err(Problem::new(
                 ErrorCode::InvalidValue,
                 format!("invalid user for a password: {principal:.300} is reserved for an IAM caller"),
             )),
+            UserChange::SetCredential(_) => self.check_enforced(caller),
             UserChange::SetQuotas(quotas) if !quotas.is_unlimited() => {
+                self.check_enforced(caller)?;
                 check_iam_name(principal)?;
                 self.check_restrictable(principal)
             }

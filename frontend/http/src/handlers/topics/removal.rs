@@ -12,7 +12,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
 use carnax_rpc::{
-    AUDIT_TOPIC, AlterTopic, FetchFrom, PartitionOffsets, TopicConfig, TopicDescription, TopicRef,
+    AUDIT_TOPIC, AlterTopic, FindUnexpired, PartitionOffsets, TopicConfig, TopicDescription, TopicRef,
     TrimPartition, audit_topic_id,
 };
 
@@ -105,15 +105,16 @@ pub(crate) async fn expired_audit_records(services: &Services, retention: Durati
     }
 }
 
-/// The records before the first one of each partition that is younger than `retention`.
+/// The records that were appended longer ago than `retention`.
 async fn expired(services: &Services, topic: &TopicDescription, retention: Duration) -> Result<u64, Problem> {
-    let since = FetchFrom::Timestamp(log_time(services).saturating_sub(retention));
-    let partitions = (0..topic.partition_count).map(PartitionIndex).collect();
-    let kept = services.fetch.positions(&topic.name, topic.topic_id, partitions, since).await?;
-    // The search stops at an open transaction, although the records behind it expire too.
-    let expired = ends(topic).zip(kept).map(|((partition, bounds, end), kept)| {
-        let end = if kept.offset < bounds.high_watermark { kept.offset } else { end };
-        count_records(topic.holes_of(partition), bounds.log_start..end)
+    let query = FindUnexpired {
+        topic: TopicRef { name: topic.name.clone(), id: Some(topic.topic_id) },
+        retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
+        time: log_time(services),
+    };
+    let kept = services.client.query(query).await?;
+    let expired = ends(topic).zip(kept).map(|((partition, bounds, _), kept)| {
+        count_records(topic.holes_of(partition), bounds.log_start..kept.max(bounds.log_start))
     });
     Ok(expired.sum())
 }

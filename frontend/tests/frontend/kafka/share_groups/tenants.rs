@@ -16,7 +16,8 @@ async fn the_topics_of_a_member_neither_reach_nor_stop_another_token() {
     }
     let tokens = Tokens::new(&frontend).await;
     let grants = |prefix| {
-        vec![on_groups(&[Operation::Group], "g"), on_topics(&[Operation::Read, Operation::Write], prefix)]
+        let on_queue = on_groups(&[Operation::Group, Operation::Alter], "g");
+        vec![on_queue, on_topics(&[Operation::Read, Operation::Write], prefix)]
     };
     let worker = tokens.create(grants("own")).await;
     let (plain, redirecting) =

@@ -4,15 +4,13 @@
 //! Records that expire earlier would only be stored twice until then. They are merged nevertheless if memory is scarce.
 //! Records that are held beyond their expiry are expected to stay.
 
-use std::time::Duration;
-
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 
 use crate::State;
 use crate::answer::lifetimes::holds;
+use crate::answer::unexpired::first_unexpired;
 use crate::feature_level::FeatureLevel;
-use crate::log::partition::Partition;
 use crate::log::topic::PartitionRef;
 use crate::maintenance::retention::Age;
 
@@ -53,27 +51,4 @@ fn first_held(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Offset {
     let grace = state.settings.typed.delete_grace;
     let lasting = holds(state, of, now).into_iter().filter(|(_, wait)| *wait > grace);
     lasting.map(|(from, _)| from).filter(has_expired).min().unwrap_or(Offset::MAX)
-}
-
-/// The first offset that has not expired at a time, by bisection: records expire in the order of their appends.
-fn first_unexpired(state: &State, partition: &Partition, retention: Duration, time: Timestamp) -> Offset {
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
-    let has_expired = |offset: u64| {
-        let age = Age::at(partition, Offset(offset), &state.segments, level);
-        age.is_none_or(|age| age.expiry(retention) < time)
-    };
-    if !has_expired(partition.log_start.0) {
-        return Offset::ZERO;
-    }
-
-    let mut candidates = partition.log_start.0..partition.end.0;
-    while !candidates.is_empty() {
-        let middle = candidates.start.midpoint(candidates.end);
-        if has_expired(middle) {
-            candidates.start = middle + 1;
-        } else {
-            candidates.end = middle;
-        }
-    }
-    Offset(candidates.start)
 }

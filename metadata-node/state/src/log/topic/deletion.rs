@@ -48,6 +48,13 @@ impl Topics {
         self.ended.range(first..=last).rev().map(|(_, id)| *id)
     }
 
+    /// The live topic with a name, and the last deleted ones.
+    pub(crate) fn with_name(&self, name: &TopicName) -> impl Iterator<Item = (TopicId, &Topic)> {
+        let ended = self.ended_with_name(name).take(NAMESAKES_MAX);
+        let ids = self.by_name.get(name).copied().into_iter().chain(ended);
+        ids.filter_map(|id| Some((id, self.get(id)?)))
+    }
+
     /// The last other topics that had the name of a live one. An id can occur twice.
     pub(crate) fn namesakes(&self, topic: &Topic) -> impl Iterator<Item = TopicId> {
         self.ended_with_name(&topic.name).take(NAMESAKES_MAX).chain(topic.namesakes.iter().copied())

@@ -173,14 +173,15 @@ fn check_steps(steps: Vec<(Vec<Acl>, usize)>) {
 }
 
 #[test]
-fn grants_allow_what_they_did_before_acls() {
+fn each_grant_allows_exactly_its_operations() {
     let (topic, group, id) = (Resource::Topic("a"), Resource::Group("a"), Resource::TransactionalId("a"));
-    let cases: [(&str, Resource<'_>, &[Operation]); 9] = [
+    let cases: [(&str, Resource<'_>, &[Operation]); 10] = [
         ("read:topic/a", topic, &[Read, Describe, DescribeConfigs]),
         ("write:topic/a*", topic, &[Write, Describe, DescribeConfigs]),
         ("create:topic/*", topic, &[Create, Describe, DescribeConfigs]),
         ("alter:topic/a", topic, &[Delete, Alter, Describe, DescribeConfigs, AlterConfigs]),
-        ("group:group/a", group, &[Read, Delete, Describe, DescribeConfigs, AlterConfigs]),
+        ("group:group/a", group, &[Read, Describe, DescribeConfigs]),
+        ("alter:group/a", group, &[Delete, Describe, DescribeConfigs, AlterConfigs]),
         ("group:group/a", id, &[Write, Describe]),
         ("describe:group/a", id, &[Describe]),
         ("alter:cluster", Resource::Cluster, &[Alter, Describe, DescribeConfigs, AlterConfigs]),
