@@ -82,7 +82,10 @@ def check_image(debian: str) -> None:
     assert status("/v1/topics") == "401"
     assert sorted(run(f"CARNAX_TOKEN={token} ./carnax consume flights").splitlines()) == sorted(Path(FLIGHTS).read_text().splitlines())
     run("podman rm --force dev")
-    assert "no access token exists: set CARNAX_ADMIN_TOKEN" in run(f"! {start.replace('--detach', '--timeout 120')} 2>&1")
+    run(start)
+    wait_until_ready()
+    assert status("/v1/topics") == "401"
+    run("podman rm --force dev")
 
     assert "but no command" in run("! podman run --rm --timeout 120 --env CARNAX_METADATA=127.0.0.1:7001 carnax:local 2>&1")
     assert "CARNAX_" not in run("podman run --rm --entrypoint env carnax:local"), "the defaults of dev reach other programs"

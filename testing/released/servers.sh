@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Provides the servers of a release, and prints their folder: `testing/released/servers.sh COMMIT`.
+# Provides the servers of a release, and prints their folder: `testing/released/servers.sh COMMIT [carnax]`, optionally with the command line.
 # It prints no folder if this clone lacks the release.
 #
 #   CARNAX_RELEASED_DIR=../shared/released   one folder for each release, with its servers: carnax-metadata-node.xz and carnax-frontend.xz.
@@ -11,10 +11,12 @@ source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 release=${1:?the commit of a release, from testing/released/releases.txt}
 packed=${CARNAX_RELEASED_DIR:-../shared/released}/$release
 servers=$target/released/$release
+wanted=(carnax-metadata-node carnax-frontend "${@:2}")
 
 unpack() {
   local server
-  for server in carnax-metadata-node carnax-frontend; do
+  for server in "${wanted[@]}"; do
+    [[ ! -x $servers/$server ]] || continue
     xz --decompress --stdout "$packed/$server.xz" >"$servers/$server"
     chmod +x "$servers/$server"
   done
@@ -22,8 +24,9 @@ unpack() {
 
 build() {
   extract "$release" "$servers/source"
-  (cd "$servers/source" && RUSTC_WORKSPACE_WRAPPER='' cargo build -p carnax-metadata-node -p carnax-frontend --quiet --locked --target-dir target)
-  mv "$servers"/source/target/debug/{carnax-metadata-node,carnax-frontend} "$servers"
+  local packages=("${wanted[@]/%carnax/carnax-cli}")
+  (cd "$servers/source" && RUSTC_WORKSPACE_WRAPPER='' cargo build "${packages[@]/#/--package=}" --quiet --locked --target-dir target)
+  mv "${wanted[@]/#/$servers/source/target/debug/}" "$servers"
   rm -rf "$servers/source"
 }
 
@@ -31,7 +34,7 @@ mkdir -p "$servers"
 # Several suites ask for the same release at once.
 exec 9>"$servers/lock"
 flock 9
-if [[ ! -x $servers/carnax-frontend ]]; then
+if [[ ! -x $servers/${wanted[-1]} ]]; then
   if [[ -d $packed ]]; then
     unpack
   elif has_history "$release"; then

@@ -36,9 +36,9 @@ def run(*arguments: str | pathlib.Path, seconds: int = TIMEOUT_SECONDS) -> None:
         pytest.fail(f"exit code {code}: {' '.join(command)}", pytrace=False)
 
 
-def released_servers(version: str) -> str:
-    """Returns the folder with the servers of a release."""
-    folder = subprocess.check_output([ROOT / "testing/released/servers.sh", RELEASES[version]], text=True).strip()
+def released_servers(version: str, *programs: str) -> str:
+    """Returns the folder with the servers of a release, and with its further programs."""
+    folder = subprocess.check_output([ROOT / "testing/released/servers.sh", RELEASES[version], *programs], text=True).strip()
     return folder or pytest.skip(f"this clone lacks version {version}")
 
 

@@ -198,7 +198,7 @@ def test_access(case: str) -> None:
     """Sends every request as strangers, web pages and the advised tokens; with --long, checks that this finds the faults of version 0.7."""
     need_modules(*KAFKA_CLIENTS)
     need_programs("chromedriver", "ss")
-    faulty = [] if case == "current" else ["--faulty", released_servers(case)]
+    faulty = [] if case == "current" else ["--faulty", released_servers(case, "carnax")]
     run("env", "PYTHONPATH=testing:testing/identity", "python3", "testing/access/main.py", PROGRAMS, *faulty)
 
 

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use carnax_frontend::Role;
 use carnax_frontend::deliberate_bugs::{DeliberateBug, DeliberateBugs};
-use carnax_frontend::{AccessRule, Role};
 use carnax_metadata_node::{BackupMode, BackupSettings, Disk, LogLength, MemoryNodeDisk};
 use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::ObjectStoreUrl;
@@ -175,7 +175,8 @@ impl FrontendHost {
         settings.kafka.kafka_listen.clone_from(&kafka_address);
         settings.kafka.kafka_advertise = kafka_address;
         settings.kafka.session_timeout = CONSUMER_SESSION_TIMEOUT;
-        settings.access = Some(admin_token().map_or(AccessRule::OpenToTheNetwork, |_| AccessRule::Tokens));
+        // Otherwise all requests need a token.
+        settings.serves_only_itself = admin_token().is_none();
         settings.tls = plaintext();
         settings.append.linger = (!self.linger.is_zero()).then_some(self.linger);
         settings.append.inline_bytes_per_second = self.inline_bytes_per_second;

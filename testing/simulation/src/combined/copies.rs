@@ -3,6 +3,7 @@
 //! A copy must equal the state that the nodes had at that time, apart from the changes of every restore. It reads the bucket
 //! without the network, so no object is deleted meanwhile, and the bucket decides whether a refusal is right.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +66,7 @@ async fn copy(
         Box::pin(restore_copy(&settings, RestoreOptions::default(), &components, Some(until), target))
     };
     let target = CopyTarget { store: Arc::clone(&store) as Arc<dyn ObjectStore>, url: unused_url()? };
+    let backed_up = backup_ends(recorder).pop_last();
     let report = match run(Some(target)).await {
         Ok(report) => report,
         Err(RestoreError::NoBackup) if backup_end(Incarnation(1), recorder).is_none() => {
@@ -84,39 +86,55 @@ async fn copy(
         }
         Err(error) => return Err(error.into()),
     };
-    let mut expected = state_at(until, report.restored_from, bucket, recorder).await?;
-    let applied = expected.applied();
+    let incarnation = report.restored_from;
+    let end = backup_end(incarnation, recorder).ok_or("there is no backup")?;
+    let earlier = state_at(until, incarnation, end, bucket).await?;
     let actual = carnax_metadata_raft::seeded_state(disk.raft)?.ok_or("the disk has no snapshot")?;
-    restart(&mut expected, &actual, &report, &store).await?;
-    if encode(&expected)? != encode(&actual)? {
-        return Err(format!("it differs from the state after entry {applied}: {report}").into());
+
+    // The access rights are those at the end of the backup, which can move during the copy.
+    let mut is_expected = false;
+    for (incarnation, end) in backup_ends(recorder).into_iter().filter(|end| Some(*end) >= backed_up) {
+        let mut expected = earlier.clone();
+        restore::copy::adopt_access(
+            &mut expected,
+            &state_at(Timestamp::from_millis(i64::MAX), incarnation, end, bucket).await?,
+        );
+        restart(&mut expected, &actual, &report, &store).await?;
+        is_expected |= encode(&expected)? == encode(&actual)?;
+    }
+    if !is_expected {
+        return Err(format!("it differs from the state after entry {}: {report}", earlier.applied()).into());
     }
     check_objects(&actual, bucket, &store).await?;
     Ok("copies")
 }
 
-/// The last state up to a time. The backup may be behind.
+/// The last state up to a time and an entry.
 async fn state_at(
     until: Timestamp,
     incarnation: Incarnation,
+    end: LogIndex,
     bucket: &MemoryStore,
-    recorder: &Recorder,
 ) -> Result<State, Box<dyn Error>> {
     let newest: IncarnationDocument = cluster_document::parse(&get(bucket, INCARNATION).await?)?;
     let former = newest.former.iter().find(|former| former.incarnation == incarnation);
     let cluster = former.map_or(newest.cluster, |former| former.cluster);
-    let end = backup_end(incarnation, recorder).ok_or("there is no backup")?;
     Ok(invariant::last_state(cluster, end, until).ok_or("the cluster had no state at that time")?)
 }
 
 /// The last entry in the backup of an incarnation.
 fn backup_end(incarnation: Incarnation, recorder: &Recorder) -> Option<LogIndex> {
+    backup_ends(recorder).into_iter().rfind(|(of, _)| *of == incarnation).map(|(_, last)| last)
+}
+
+/// The last entry of each object that was written to the backup.
+fn backup_ends(recorder: &Recorder) -> BTreeSet<(Incarnation, LogIndex)> {
     let history = recorder.lock();
     let ends = history.stored.keys().filter_map(|key| {
         let of_archive = key.parse().ok().map(|key: ArchiveKey| (key.incarnation, key.last));
         of_archive.or_else(|| key.parse().ok().map(|key: SnapshotKey| (key.incarnation, key.last)))
     });
-    ends.filter(|(of, _)| *of == incarnation).map(|(_, last)| last).max()
+    ends.collect()
 }
 
 /// Whether the next entry was never archived. A leader that no longer has it writes a later snapshot instead.

@@ -22,7 +22,7 @@ use crate::world::{faults_end, now};
 const TOPIC: &str = "greedy";
 /// The topic and the queue of the modest client.
 const MODEST: &str = "modest";
-const GRANTS: [&str; 2] = ["read,write:topic/*", "group:group/*"];
+const GRANTS: [&str; 2] = ["read,write:topic/*", "group,alter:group/*"];
 /// How long the greedy client may go on after the faults, before the modest one starts.
 const FILL_MAX: Duration = Duration::from_secs(2);
 const QUEUES: u64 = 3;

@@ -24,7 +24,7 @@ use crate::world::{faults_end, now};
 const INBOX: &str = "guest-inbox";
 const OWN_DEAD_LETTERS: &str = "guest-dead";
 const SHARED_QUEUE: &str = "shared";
-const GRANTS: [&str; 3] = ["read,write:topic/guest*", "describe:topic/*", "group:group/*"];
+const GRANTS: [&str; 3] = ["read,write:topic/guest*", "describe:topic/*", "group,alter:group/*"];
 const COLLEAGUE_GRANTS: [&str; 2] = ["read:topic/entries", "group:group/shared"];
 
 pub(super) struct Guest {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::ClusterId;
+use carnax_frontend::Role;
 use carnax_frontend::deliberate_bugs::DeliberateBugs;
-use carnax_frontend::{AccessRule, Role};
 use carnax_metadata_node::{BackupMode, BackupSettings, Disk, MemoryNodeDisk};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
@@ -137,7 +137,8 @@ impl Site {
     pub(crate) async fn run_frontend(self: Rc<Self>) -> HostResult {
         let mut settings = carnax_frontend::Settings::new(self.addresses(), self.bucket().url.clone());
         settings.listen = format!("{}:8080", self.frontend);
-        settings.access = Some(AccessRule::OpenToTheNetwork);
+        // Its clients have no tokens, and the simulation creates none.
+        settings.serves_only_itself = true;
         settings.tls = plaintext();
         settings.roles = vec![Role::Serve];
         settings.roles.extend(self.plan.has_maintenance.then_some(Role::Maintain));

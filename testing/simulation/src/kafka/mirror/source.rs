@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax::{AlterTopic, Client};
-use carnax_frontend::{AccessRule, Role};
+use carnax_frontend::Role;
 use carnax_kafka::ApiKey;
 use carnax_metadata_node::Disk;
 use carnax_object_store::{MemoryStore, ObjectStore};
@@ -52,7 +52,7 @@ pub(super) async fn serve(seed: u64) -> HostResult {
     settings.listen = format!("{HOST}:8080");
     settings.kafka.kafka_listen = Some(BROKER.to_owned());
     settings.kafka.kafka_advertise = Some(MIRROR_SOURCE.to_owned());
-    settings.access = Some(admin_token().map_or(AccessRule::OpenToTheNetwork, |_| AccessRule::Tokens));
+    settings.serves_only_itself = admin_token().is_none();
     settings.append.linger = Some(Duration::from_millis(1));
     (settings.tls, settings.roles) = (plaintext(), vec![Role::Serve]);
     (settings.audit, settings.table_worker) = (false, false);
