@@ -28,7 +28,9 @@ def main() -> None:
 
     findings = Findings()
     sweeper = Sweeper(ROOT, findings)
-    trial = Trial(options.faulty or options.programs, options.programs / "carnax-s3-test-server", advice.read(ROOT), sweeper, findings)
+    # Version 0.7 does not have this grant.
+    advised = [each for each in advice.read(ROOT) if not options.faulty or advice.Grant("alter", "group") not in each.grants]
+    trial = Trial(options.faulty or options.programs, options.programs / "carnax-s3-test-server", advised, sweeper, findings)
     local_server.run(trial)
     phases.run(trial)
 

@@ -35,6 +35,7 @@ pub struct Former {
 
 /// [`cluster/server-key.json`](crate::object_key::SERVER_KEY). Each metadata node has a copy in its folder.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct KeyDocument {
     /// [`FORMAT_VERSION`].
     pub format_version: u32,
@@ -44,6 +45,13 @@ pub struct KeyDocument {
     pub secret: [u8; 32],
     /// Whether the cluster has reached level 17, so that all its servers can prove the key.
     pub is_required: bool,
+}
+
+impl KeyDocument {
+    /// A document of the current format.
+    pub fn new(cluster: ClusterId, secret: [u8; 32], is_required: bool) -> Self {
+        Self { format_version: FORMAT_VERSION, cluster, secret, is_required }
+    }
 }
 
 impl fmt::Debug for KeyDocument {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use carnax_core::cluster_document::{FORMAT_VERSION, KeyDocument};
+use carnax_core::cluster_document::KeyDocument;
 use carnax_core::id::ClusterId;
 use carnax_core::object_key::SERVER_KEY;
 use carnax_metadata_state::FeatureLevel;
@@ -71,7 +71,7 @@ impl KeyKeeper {
             && self.has_level()
             && let Some(own) = known.document()
         {
-            known.set(KeyDocument { is_required: true, ..own });
+            known.set(KeyDocument::new(own.cluster, own.secret, true));
         }
         self.save();
 
@@ -97,7 +97,7 @@ impl KeyKeeper {
         let own = self.handle.server_key().document();
         let is_required = self.has_level() || own.iter().chain(&stored).any(|key| key.is_required);
         let chosen = stored.clone().or(own).unwrap_or_else(|| generate(cluster, &*self.entropy, is_required));
-        let agreed = KeyDocument { is_required, ..chosen };
+        let agreed = KeyDocument::new(cluster, chosen.secret, is_required);
         if stored.as_ref() == Some(&agreed) {
             return Ok(agreed);
         }
@@ -135,7 +135,7 @@ impl KeyKeeper {
 pub(crate) fn generate(cluster: ClusterId, entropy: &dyn Entropy, is_required: bool) -> KeyDocument {
     let mut secret = [0; 32];
     entropy.fill(&mut secret);
-    KeyDocument { format_version: FORMAT_VERSION, cluster, secret, is_required }
+    KeyDocument::new(cluster, secret, is_required)
 }
 
 /// The key of a cluster in the bucket, and the version of its object. That may be damaged, or of a former cluster.

@@ -9,7 +9,7 @@ use carnax_table::{
 };
 use serde_json::json;
 
-use crate::bucket::{Bucket, CREATED_MS, GRACE_MS, plain};
+use crate::bucket::{CREATED_MS, GRACE_MS, plain};
 use crate::database::{Database, inserts, numeric};
 use crate::random::Random;
 
