@@ -5,6 +5,8 @@
 
 mod refusals;
 
+use std::time::Duration;
+
 use carnax_frontend::{Route, routes};
 use serde_json::{Value, json};
 
@@ -125,11 +127,6 @@ async fn every_route_that_can_destroy_data_has_a_dry_run() {
 #[tokio::test(start_paused = true)]
 async fn each_form_of_a_dry_run_counts_and_changes_nothing() {
     let frontend = start().await;
-    frontend.create_topic("gone", 1).await;
-    let gone = frontend.call("DELETE", "/v1/topics/gone", &[], "").await.ok()["topic_id"]
-        .as_str()
-        .unwrap()
-        .to_owned();
     frontend
         .call(
             "PUT",
@@ -139,7 +136,14 @@ async fn each_form_of_a_dry_run_counts_and_changes_nothing() {
         )
         .await;
     frontend.call("PUT", "/v1/queues/q", &[], r#"{"topics":["t"]}"#).await;
-    let records = [json!({"value": "old", "timestamp": 1_000}), json!({"value": "a"}), json!({"value": "b"})];
+    frontend.append("t", "old").await.unwrap();
+    frontend.metadata.advance(Duration::from_hours(8 * 24));
+    frontend.create_topic("gone", 1).await;
+    let gone = frontend.call("DELETE", "/v1/topics/gone", &[], "").await.ok()["topic_id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let records = [json!({"value": "imported", "timestamp": 1_000}), json!({"value": "new"})];
     frontend.post("/v1/topics/t/records", json!({"records": records})).await.ok();
     frontend.get("/iceberg/v1/namespaces/topics/tables/t").await.ok();
     frontend
