@@ -81,13 +81,13 @@ install_debian() {
 }
 
 install_node() {
+  # openapi-typescript needs version 5 of TypeScript.
   npm install --prefix "$tools/openapi" --no-save --no-audit --no-fund --loglevel error openapi-typescript@7.13.0 openapi-fetch@0.17.0 \
-    typescript@5.9.3 @types/node@20.19.43
-  # Version 4 needs Node.js 22.
-  npm install --prefix "$tools/schemas" --no-save --no-audit --no-fund --loglevel error @kafkajs/confluent-schema-registry@3.9.0
-  npm install --prefix "$tools/identity" --no-save --no-audit --no-fund --loglevel error --ignore-scripts oidc-provider@9.16.1
-  npm install --prefix "$tools/axe" --no-save --no-audit --no-fund --loglevel error --ignore-scripts axe-core@4.14.1
-  npm install --prefix "$tools/azurite" --no-save --no-audit --no-fund --loglevel error --ignore-scripts azurite@3.37.0
+    typescript@5.9.3 @types/node@26.6.13
+  npm install --prefix "$tools/schemas" --no-save --no-audit --no-fund --loglevel error @kafkajs/confluent-schema-registry@4.1.0
+  npm install --prefix "$tools/identity" --no-save --no-audit --no-fund --loglevel error --ignore-scripts oidc-provider@9.17.0
+  npm install --prefix "$tools/axe" --no-save --no-audit --no-fund --loglevel error --ignore-scripts axe-core@4.14.2
+  npm install --prefix "$tools/azurite" --no-save --no-audit --no-fund --loglevel error --ignore-scripts azurite@3.38.0
   ln --symbolic --force "$tools/azurite/node_modules/.bin/azurite-blob" "$tools/bin/"
 }
 

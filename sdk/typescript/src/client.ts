@@ -124,7 +124,7 @@ function nodeFiles(variable: string, option: string): Files {
   // An import would break bundles for browsers.
   const { process } = globalThis as { process?: { getBuiltinModule?: (name: string) => unknown } };
   const files = process?.getBuiltinModule?.('node:fs') as Files | undefined;
-  if (!files) throw new TypeError(`${variable} needs Node.js 20.16 or later: set the option ${option}`);
+  if (!files) throw new TypeError(`${variable} needs Node.js: set the option ${option}`);
   return files;
 }
 

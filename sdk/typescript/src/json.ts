@@ -2,9 +2,14 @@
 const TRACE_OF_LOSS = /null|\{\}|\{"0":/;
 /** Integers of up to 15 digits are exact as numbers. */
 const LONG_INTEGER = /[:,[]\s*-?\d{16}|^-?\d{16}/;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const PLAIN_TYPES = ['Object', 'Array', 'String', 'Boolean'];
 const ADVICE = ', which JSON cannot hold: convert it first, such as to text, an array or base64';
+
+/** The linter's version of TypeScript lacks the types for the source text of JSON values. */
+const sourceJson = JSON as unknown as {
+  parse: (text: string, reviver: (name: string, part: unknown, context: { source?: string }) => unknown) => unknown;
+  rawJSON: (text: string) => unknown;
+};
 
 /** The bytes of a value, if it consists of bytes. */
 export function bytesOf(value: unknown): Uint8Array | undefined {
@@ -32,16 +37,9 @@ export function jsonText(value: unknown, subject: string): string {
 
 /** Parses JSON. An integer that a number may round, beyond 2⁵³ − 1, becomes a `bigint`. */
 export function parseJson(text: string): unknown {
-  const value: unknown = JSON.parse(text);
-  if (!LONG_INTEGER.test(text)) return value;
-
-  // Node.js 20 does not give a reviver the text of a number, so such numbers pass as marked strings.
-  const mark = crypto.randomUUID();
-  const marked = text.replace(STRING_OR_NUMBER, token => (isUnsafeInteger(token) ? `"${mark}${token}"` : token));
-  if (marked.length === text.length) return value;
-  return JSON.parse(marked, (_, part: unknown) => {
-    return typeof part === 'string' && part.startsWith(mark) ? BigInt(part.slice(mark.length)) : part;
-  });
+  // A reviver is slow.
+  if (!LONG_INTEGER.test(text)) return JSON.parse(text);
+  return sourceJson.parse(text, (_, part, { source = '' }) => (isUnsafeInteger(source) ? BigInt(source) : part));
 }
 
 function isUnsafeInteger(token: string): boolean {
@@ -49,13 +47,11 @@ function isUnsafeInteger(token: string): boolean {
 }
 
 function checkedJsonText(value: unknown, subject: string): string {
-  const mark = crypto.randomUUID();
-  const text = JSON.stringify(value, function (this: Record<string, unknown>, name, part: unknown) {
+  return JSON.stringify(value, function (this: Record<string, unknown>, name, part: unknown) {
     const loss = lossOf(this[name], part);
     if (loss) throw new TypeError(`${subject} ${name ? `has ${loss} in the field "${name}"` : `is ${loss}`}${ADVICE}`);
-    return typeof part === 'bigint' ? `${mark}${part}` : part;
+    return typeof part === 'bigint' ? sourceJson.rawJSON(String(part)) : part;
   });
-  return text.replace(new RegExp(`"${mark}(-?\\d+)"`, 'g'), '$1');
 }
 
 /** Names a value that JSON cannot hold. `part` is the result of its `toJSON`, if it has that method. */

@@ -54,7 +54,7 @@ async function fixture(name: string, definition: object = {}, timeoutMs = 30_000
         if (idempotencyKey) headers.set('idempotency-key', idempotencyKey);
         return fetch(url, { ...init, headers });
       };
-      return handle ? handle({ method: init?.method ?? '', url: new URL(url) }, send) : send();
+      return handle ? handle({ method: init?.method ?? '', url: new URL(new Request(url).url) }, send) : send();
     },
   });
   return {

@@ -42,7 +42,8 @@ export async function declareQueue(
 ): Promise<void> {
   checkNames('the options of a queue', options, ['topics', 'start', 'config', 'partitions']);
   const { start, config, partitions } = options;
-  const given = options.topics ?? undefined;
+  // JavaScript callers may pass null.
+  const given = (options.topics as DeclareOptions['topics'] | null) ?? undefined;
   if (given !== undefined && (!Array.isArray(options.topics) || given.length === 0))
     throw new TypeError('invalid topics: expected { topics: [names] }');
 

@@ -77,7 +77,7 @@ export async function enqueueMany(
   jobs: readonly NewRecord<unknown>[],
   options: EnqueueManyOptions,
 ): Promise<Enqueued[]> {
-  if (!Array.isArray(jobs) || !jobs.every(job => typeof job === 'object' && job !== null && 'value' in job))
+  if (!Array.isArray(jobs) || !jobs.every((job: unknown) => typeof job === 'object' && job !== null && 'value' in job))
     throw new TypeError('invalid jobs: expected an array of records, such as [{ value, key }]');
   checkMisplaced(options, ['key', 'headers', 'deliverAt'], 'in each job, not in the options');
   checkMisplaced(options, ['delay', 'delayMs'], 'in each job, as a time in deliverAt');

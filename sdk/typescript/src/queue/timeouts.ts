@@ -20,12 +20,11 @@ export const AT_STOP_TIMEOUT: Timeout = {
 };
 
 export function startTimer(ms: number): Timer {
-  let resolveExpired: (value: false) => void;
-  const expired = new Promise<false>(resolve => (resolveExpired = resolve));
+  const { promise: expired, resolve } = Promise.withResolvers<false>();
   const timer = ms < Infinity ? setTimeout(expire, ms) : undefined;
 
   function expire(): void {
-    resolveExpired(false);
+    resolve(false);
   }
   function cancel(): void {
     clearTimeout(timer);

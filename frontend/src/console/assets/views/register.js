@@ -10,7 +10,7 @@ export const TYPES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" }
 
 /**
  * @typedef {{ name: string, subject: string, version: number }} Reference
- * @typedef {{ subject: string, version: number, id: number, schema: string, schemaType?: keyof TYPES, references?: Reference[] }} Version
+ * @typedef {{ subject: string, version: number, id: number, schema: string, schemaType?: keyof typeof TYPES, references?: Reference[] }} Version
  */
 
 /** @type {(subject: string, version: number) => string} */
