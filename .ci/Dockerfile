@@ -4,11 +4,11 @@ FROM docker/compose-bin:v2.36.2 AS compose
 FROM hashicorp/terraform:1.11.4 AS terraform
 FROM koalaman/shellcheck:v0.11.0 AS shellcheck
 FROM mambaorg/micromamba:2.3.2 AS micromamba
-FROM node:20-bookworm-slim AS node
+FROM node:26-bookworm-slim AS node
 FROM python:3.13-slim-bookworm AS python
 FROM rhysd/actionlint:1.7.12 AS actionlint
 
-FROM rust:1.95-bookworm
+FROM rust:1.100-bookworm
 COPY --from=actionlint /usr/local/bin/actionlint /usr/local/bin/
 COPY --from=compose /docker-compose /usr/local/bin/
 COPY --from=micromamba /bin/micromamba /usr/local/bin/

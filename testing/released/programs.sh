@@ -15,7 +15,7 @@ CRATES=(anyhow bytes carnax carnax_core carnax_test_certificates carnax_test_sup
 
 # Cargo would build the dependencies again for another workspace.
 compile() {
-  CARGO_MANIFEST_DIR=. rustc --edition 2024 --cap-lints allow -L "dependency=$programs/deps" "${libraries[@]}" --out-dir "$scratch" "$@"
+  CARGO_MANIFEST_DIR=. rustc --edition 2024 --cap-lints allow "${libraries[@]}" --out-dir "$scratch" "$@"
 }
 
 # eventually EXPECTED COMMAND...: waits until the command prints this.
@@ -111,7 +111,8 @@ check_release() {
 
 [[ -n ${CARNAX_BIN_DIR:-} ]] || build_programs test
 [[ -f $programs/libraries.txt ]] || { echo "missing list of libraries: $programs/libraries.txt; run .ci/run build" >&2; exit 1; }
-libraries=()
+libraries=("$programs"/build/*/*/out)
+libraries=("${libraries[@]/#/-Ldependency=}")
 while read -r library; do
   [[ $library =~ /lib([a-z0-9_]+)[^/]*$ && " ${CRATES[*]} " == *" ${BASH_REMATCH[1]} "* ]] || continue
   libraries+=(--extern "${BASH_REMATCH[1]}=$library")

@@ -22,7 +22,8 @@ def build(command: str, folder: pathlib.Path, programs: pathlib.Path) -> None:
     output.parent.mkdir(parents=True)
 
     crates = [name.replace("-", "_") for name in manifest["dependencies"]]
-    options = [f"--edition={manifest['package']['edition']}", "--deny=warnings", "-Cstrip=symbols", f"-Ldependency={programs}/deps"]
+    options = [f"--edition={manifest['package']['edition']}", "--deny=warnings", "-Cstrip=symbols"]
+    options += [f"-Ldependency={path}" for path in programs.glob("build/*/*/out")]
     for library in (programs / "libraries.txt").read_text().splitlines():
         if (name := pathlib.Path(library).stem.removeprefix("lib").partition("-")[0]) in crates:
             options.append(f"--extern={name}={library}")

@@ -158,7 +158,7 @@ impl Consume {
             self.follow || (self.from == Some(Start::Latest) && !self.until_end && self.until.is_none());
         let mut limits = Limits {
             remaining: self.max_records.unwrap_or(u64::MAX),
-            ends: Some(ends).filter(|_| !follows),
+            ends: (!follows).then_some(ends),
             unread: BTreeMap::new(),
             until: self.until,
             key: self.key.clone(),

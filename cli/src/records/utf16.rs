@@ -12,9 +12,9 @@ pub(super) enum ByteOrder {
 
 impl ByteOrder {
     pub(super) fn units(self, bytes: &[u8]) -> impl Iterator<Item = u16> + Clone + '_ {
-        bytes.chunks_exact(2).map(move |unit| match self {
-            Self::LittleEndian => u16::from_le_bytes([unit[0], unit[1]]),
-            Self::BigEndian => u16::from_be_bytes([unit[0], unit[1]]),
+        bytes.as_chunks().0.iter().map(move |&unit| match self {
+            Self::LittleEndian => u16::from_le_bytes(unit),
+            Self::BigEndian => u16::from_be_bytes(unit),
         })
     }
 }

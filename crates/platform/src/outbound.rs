@@ -103,7 +103,7 @@ impl HttpConnector for Sender {
 }
 
 fn trusting(roots: Arc<RootCertStore>) -> ClientConfig {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(crate::tls::provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(roots)

@@ -42,7 +42,7 @@ pub use certificates::Certificates;
 pub use cluster::{ClusterTls, Part, TlsNetwork};
 pub use expiry::not_after;
 pub use files::roots as parse_authorities;
-pub use loaded::{HttpVersions, TlsStatus};
+pub use loaded::{HttpVersions, TlsStatus, provider};
 pub use metrics::{TlsMetricNames, TlsMetrics};
 pub use roles::{InvalidClusterName, Roles, TlsClusterName};
 pub use server::ServerTls;

@@ -158,7 +158,7 @@ fn client(ca: &Authority, certificate: Option<&Issued>) -> Arc<ClientConfig> {
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(der(&ca.pem())).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(carnax_platform::tls::provider());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let mut config = match certificate {
         Some(Issued { certificate, key }) => {

@@ -289,7 +289,7 @@ impl GroupConsumer {
     async fn next_event(&mut self, deadline: Instant) -> Event {
         let session_deadline = self.member.lock().deadline();
         let next_auto_commit = self.settings.auto_commit.map(|_| self.next_auto_commit);
-        let retry_start_at = Some(self.retry_start_at).filter(|_| !self.starting.is_empty());
+        let retry_start_at = (!self.starting.is_empty()).then_some(self.retry_start_at);
         let is_reading = self.reader.is_active();
         tokio::select! {
             biased;

@@ -115,7 +115,7 @@ impl Cursor {
             // A key that has moved is silent, so the next read checks its partition.
             return Ok(Vec::new());
         }
-        self.scanner = Some(scanner).filter(|_| !self.follows || self.checked_at.elapsed() < FOLLOW_WAIT);
+        self.scanner = (!self.follows || self.checked_at.elapsed() < FOLLOW_WAIT).then_some(scanner);
         Ok(page.records)
     }
 

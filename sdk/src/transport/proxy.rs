@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn local_and_excepted_hosts_have_no_proxy() {
         let matcher =
-            Matcher::builder().all("http://proxy.invalid").no("internal.invalid,10.1.0.0/16").build();
+            Matcher::builder().all("http://proxy.invalid").no("internal.invalid,10.1.0.0/16").build_lossy();
         let proxies = Proxies(Some(Arc::new(matcher)));
         let has_proxy = |host| proxies.select(&format!("http://{host}/v1").parse().unwrap()).is_some();
         for host in

@@ -30,6 +30,10 @@ impl Tls {
             Some(pem) => pem_roots(pem)?,
             None => native_roots()?,
         };
+        #[expect(
+            deprecated,
+            reason = "the provider with post-quantum key exchange needs a second cryptography library"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| BuildError::Certificates { reason: error.to_string() })?;

@@ -72,10 +72,10 @@ pub(crate) async fn forward(url: String, received: Received) -> Reply {
     Reply::Response(Response::from_parts(head, Full::new(body.collect().await.unwrap().to_bytes())))
 }
 
-/// A relative folder starts at the root of the repository. Cargo puts programs above the folder of tests.
+/// A relative folder starts at the root of the repository. Cargo puts tests in `build/PACKAGE/HASH/out` below the programs.
 fn programs() -> PathBuf {
     match std::env::var_os("CARNAX_BIN_DIR") {
         Some(folder) => Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder),
-        None => std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned(),
+        None => std::env::current_exe().unwrap().ancestors().nth(5).unwrap().to_owned(),
     }
 }

@@ -15,6 +15,10 @@ use crate::server::{Reply, Server, client_builder, in_time};
 fn acceptor(issued: &Issued) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
+    #[expect(
+        deprecated,
+        reason = "the provider with post-quantum key exchange needs a second cryptography library"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = builder.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap();

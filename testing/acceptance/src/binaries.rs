@@ -100,7 +100,8 @@ fn folder() -> Result<PathBuf> {
 fn build() -> Result<PathBuf> {
     let program = std::env::current_exe().context("failed to get the path of this program")?;
     let folder = program.parent().context("program without a parent folder")?;
-    let folder = if folder.ends_with("deps") { folder.parent().unwrap_or(folder) } else { folder };
+    // Cargo puts tests in `build/PACKAGE/HASH/out` below the programs.
+    let folder = folder.ancestors().nth(4).filter(|_| folder.ends_with("out")).unwrap_or(folder);
     let profile = folder.file_name().unwrap_or_default().to_string_lossy();
     if profile == "debug" {
         run_cargo("cargo test --quiet --workspace --no-run")?;

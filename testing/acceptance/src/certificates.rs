@@ -145,7 +145,7 @@ pub async fn get(address: &str, path: &str, authorities: &[u8]) -> Result<HttpsR
     for authority in CertificateDer::pem_slice_iter(authorities) {
         roots.add(authority.map_err(|error| anyhow::anyhow!("invalid CA bundle: {error}"))?)?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = carnax_platform::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let config = builder.with_root_certificates(roots).with_no_client_auth();
     let stream = TcpStream::connect(address).await?;

@@ -27,7 +27,7 @@ pub(crate) fn fuzz(data: &[u8]) {
 fn total_batch_bytes(footer: &[u8]) -> u64 {
     let slices = footer.get(..4).map_or(0, |count| u32::from_be_bytes(count.try_into().expect("four bytes")));
     let batches = usize::try_from(slices).ok().and_then(|slices| footer.get(8 + slices.checked_mul(44)?..));
-    let lengths = batches.unwrap_or_default().chunks_exact(17);
+    let lengths = batches.unwrap_or_default().as_chunks::<17>().0.iter();
     lengths.map(|batch| u64::from(u32::from_be_bytes(batch[..4].try_into().expect("four bytes")))).sum()
 }
 

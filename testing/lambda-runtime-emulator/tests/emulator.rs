@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn start_echo() -> Function {
     let test_binary = std::env::current_exe().unwrap();
-    let target_folder = test_binary.parent().and_then(|deps| deps.parent()).unwrap();
+    // Cargo puts tests in `build/PACKAGE/HASH/out` below the programs.
+    let target_folder = test_binary.ancestors().nth(5).unwrap();
     let program: PathBuf = target_folder.join("examples").join("echo");
     assert!(program.is_file(), "example `echo` not built: run `cargo test` without selecting a target");
     Function::start(&FunctionSettings::new(program)).await.unwrap()

@@ -62,8 +62,8 @@ impl NewColumns {
     /// Renames come last, so that they can name a column that the same command adds.
     pub(super) fn list(&self) -> Vec<ConfirmedColumn> {
         let defaults =
-            self.default.chunks_exact(2).map(|pair| ConfirmedColumn::with_default(&pair[0], &pair[1]));
-        let renamed = self.renamed.chunks_exact(2).map(|pair| ConfirmedColumn::renamed(&pair[0], &pair[1]));
+            self.default.as_chunks().0.iter().map(|[name, value]| ConfirmedColumn::with_default(name, value));
+        let renamed = self.renamed.as_chunks().0.iter().map(|[old, new]| ConfirmedColumn::renamed(old, new));
         defaults.chain(self.null.iter().map(ConfirmedColumn::null)).chain(renamed).collect()
     }
 }

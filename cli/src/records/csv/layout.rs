@@ -7,7 +7,7 @@ use super::header::{commonest_width, differs_from_rows, find_header};
 use super::rows::{QUOTES_ADVICE, Quotes, Row, RowParser};
 
 /// If several fit equally well, the last one counts.
-const SEPARATORS: [u8; 4] = [b'|', b',', b';', b'\t'];
+const SEPARATORS: [u8; 4] = *b"|,;\t";
 /// Spreadsheets have up to 16,384.
 pub(super) const COLUMNS_MAX: usize = 100_000;
 

@@ -101,7 +101,7 @@ fn offset_messages() {
             .with_topics(vec![topic]);
         if version >= 3 {
             request = request
-                .with_generation_id(7)
+                .with_generation_id_or_member_epoch(7)
                 .with_member_id(text("m"))
                 .with_group_instance_id(Some(text("i")));
         }

@@ -127,7 +127,7 @@ async fn child_that_writes_until_it_is_killed() {
         let store = store.clone();
         let round = round.clone();
         tokio::spawn(async move {
-            for number in 0_u64.. {
+            for number in 0..u64::MAX {
                 let key = format!("objects/{round}/{}/{writer}-{number}", number % 3);
                 store.put_if_absent(&key, content(&key)).await.expect("the key is free");
                 report(&key);

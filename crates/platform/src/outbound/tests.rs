@@ -35,7 +35,7 @@ fn server_and_client() -> (TlsAcceptor, ClientConfig) {
     let issued = authority.issue(&["localhost", "store.invalid"]);
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
-    let mut tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let mut tls = ServerConfig::builder_with_provider(crate::tls::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
@@ -53,7 +53,7 @@ async fn a_request_passes_a_silent_connection_also_through_a_proxy() {
     let (acceptor, tls) = server_and_client();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let proxies = Matcher::builder().all(format!("http://user:secret@127.0.0.1:{port}")).build();
+    let proxies = Matcher::builder().all(format!("http://user:secret@127.0.0.1:{port}")).build_lossy();
     let sender = Sender::new(8, tls, proxies);
 
     for host in ["localhost", "store.invalid"] {
@@ -87,7 +87,8 @@ async fn a_request_passes_a_silent_connection_also_through_a_proxy() {
 async fn a_simple_client_reads_limited_responses_through_a_proxy() {
     let (acceptor, tls) = server_and_client();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let proxies = Matcher::builder().https(format!("http://{}", listener.local_addr().unwrap())).build();
+    let proxies =
+        Matcher::builder().https(format!("http://{}", listener.local_addr().unwrap())).build_lossy();
     let client = SimpleClient(Sender::new(0, tls, proxies));
 
     for (bytes_max, expected) in

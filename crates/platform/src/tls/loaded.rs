@@ -292,7 +292,12 @@ impl TlsSource {
     }
 }
 
-pub(super) fn provider() -> Arc<CryptoProvider> {
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "the provider with post-quantum key exchange needs a second cryptography library"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

@@ -181,7 +181,7 @@ async fn plain_client(ca: &Authority, address: &str, shows: Option<&Issued>) -> 
     let dir = tempfile::tempdir().unwrap();
     let files = Files::write(dir.path(), &ca.issue(&["x"]), &[ca]).unwrap();
     let roots: RootCertStore = super::files::roots(&files.ca, ca.pem().as_bytes()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(crate::tls::provider());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let mut config = match shows {
         Some(issued) => {

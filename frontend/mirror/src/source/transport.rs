@@ -64,7 +64,7 @@ pub(super) fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
     roots.add_parsable_certificates(
         tls.authorities.as_ref().unwrap_or_else(|| &SYSTEM_AUTHORITIES).iter().cloned(),
     );
-    let mut provider = rustls::crypto::ring::default_provider();
+    let mut provider = Arc::unwrap_or_clone(carnax_platform::tls::provider());
     provider.cipher_suites.retain(|suite| tls.suites.contains(&suite.suite()));
     let mut versions = rustls::ALL_VERSIONS.to_vec();
     versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));

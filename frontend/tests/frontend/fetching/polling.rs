@@ -58,7 +58,7 @@ impl MessageQueue for CountingQueue {
     fn delete<'a>(&'a self, receipts: &'a [Receipt]) -> QueueFuture<'a, Vec<Result<(), QueueError>>> {
         self.deletes.fetch_add(1, Ordering::SeqCst);
         let decrement = |left: usize| left.checked_sub(1);
-        if self.lost_deletes.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok() {
+        if self.lost_deletes.try_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok() {
             let failure = Failure::OutcomeUnknown { said: "lost".to_owned() };
             let lost = QueueError { queue: self.name().to_owned(), call: Call::Delete, failure };
             return std::future::ready(Err(lost)).boxed();
@@ -190,7 +190,7 @@ impl Queues for OneQueue {
     fn open<'a>(&'a self, url: &'a str) -> QueueFuture<'a, Arc<dyn MessageQueue>> {
         assert_eq!(url, "https://sqs.eu-west-1.amazonaws.com/1/flights.fifo");
         let decrement = |left: usize| left.checked_sub(1);
-        if self.failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok() {
+        if self.failures.try_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok() {
             let failure = Failure::Unavailable { said: "no credentials yet".to_owned() };
             let error = QueueError { queue: url.to_owned(), call: Call::Open, failure };
             return std::future::ready(Err(error)).boxed();

@@ -71,7 +71,10 @@ async fn racing_writers_of_one_key_lose_no_increment_although_responses_are_lost
         let is_lost =
             request.method == Method::POST && appends.fetch_add(1, Ordering::SeqCst).is_multiple_of(3);
         let forwarded = forward(url.clone(), request);
-        async move { Some(forwarded.await).filter(|_| !is_lost).unwrap_or(Reply::Disconnect) }
+        async move {
+            let reply = forwarded.await;
+            if is_lost { Reply::Disconnect } else { reply }
+        }
     })
     .await;
     let increment = async |_| {

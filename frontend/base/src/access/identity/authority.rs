@@ -96,7 +96,7 @@ impl Authority {
         field: NameField,
         names: Names,
     ) -> anyhow::Result<Self> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = carnax_platform::tls::provider();
         let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         if let Some(bytes) = revocations {
             ensure!(!bytes.is_empty(), "crl is empty");

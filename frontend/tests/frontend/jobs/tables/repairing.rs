@@ -84,7 +84,7 @@ impl Connector {
         let columns = Vec::from_iter(self.columns.split(' ').map(|column| column.split_once(':').unwrap()));
         let values = |count: usize| {
             let named = columns.iter().zip(row.as_array()?).map(|((name, _), value)| (*name, value.clone()));
-            Some(named.take(count).collect::<Value>()).filter(|_| count > 0)
+            (count > 0).then_some(named.take(count).collect::<Value>())
         };
         let fields = columns.iter().map(|(name, kind)| self.field(name, kind));
         let after = json!({"field": "after", "type": "struct", "fields": fields.collect::<Value>()});

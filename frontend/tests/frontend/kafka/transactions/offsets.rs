@@ -193,7 +193,7 @@ async fn the_member_of_a_classic_group_is_checked() {
     ] {
         let request = request(&producer, "g", "a", vec![partition(0, 1)])
             .with_member_id(text(member))
-            .with_generation_id(generation)
+            .with_generation_id_or_member_epoch(generation)
             .with_group_instance_id(instance.map(text));
         assert_eq!(errors(&mut producer, &request).await, [error], "{member} {generation} {instance:?}");
     }
@@ -212,7 +212,7 @@ async fn an_outdated_member_of_a_consumer_group_gets_an_error_after_which_produc
     let epoch = producer.kafka.call(1, &join).await.member_epoch;
     for (epoch, error) in [(epoch, 0), (epoch - 1, ILLEGAL_GENERATION), (epoch + 1, ILLEGAL_GENERATION)] {
         let request = request(&producer, "g", "a", vec![partition(0, 1)]);
-        let request = request.with_member_id(text("m")).with_generation_id(epoch);
+        let request = request.with_member_id(text("m")).with_generation_id_or_member_epoch(epoch);
         assert_eq!(errors(&mut producer, &request).await, [error], "{epoch}");
     }
 }

@@ -212,7 +212,7 @@ fn run_history(
         (MessageState::Waiting, Some(run.ready()).filter(|ready| *ready > now))
     };
     // While a dead message is being copied, its run has the end of that lease.
-    let died = Some(run.due).filter(|_| run.dead.is_some() && run.lease.is_none());
+    let died = (run.dead.is_some() && run.lease.is_none()).then_some(run.due);
     let failed_at = died.or_else(|| queue.errors.get((part.on, part.from)).map(|(time, _)| time));
     let deliveries = run.deliveries;
     (state, MessageHistory { deliveries, due, reason: run.dead, failed_at, ..MessageHistory::default() })

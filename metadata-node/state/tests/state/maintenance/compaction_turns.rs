@@ -233,7 +233,7 @@ fn an_erasure_waits_for_every_plan_that_may_have_the_erased_slices_even_after_an
         let mut leader = Leader::new(FeatureLevel::CURRENT, 1, &WITH_LAG);
         let take = Command::TakeJob(TakeJob { worker: "a".to_owned(), kind: Some(kind) });
         let Ok(Reply::JobTaken(taken)) = leader.writer.cluster.apply(take) else { panic!() };
-        let lease = Some(taken.job.unwrap().lease).filter(|_| names_lease);
+        let lease = names_lease.then_some(taken.job.unwrap().lease);
         let id = leader.start_erasure();
         let ask = |plans: &mut RunningPlans, cluster: &Cluster| {
             plans.note_request(&cluster.state, kind, lease, at(cluster.now));
