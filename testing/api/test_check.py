@@ -41,7 +41,7 @@ def describe(source: str) -> set[Promise]:
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "lib.rs")
         file.write_text(source, encoding="utf-8")
-        return check.describe("example", file, {})
+        return check.describe("example", file, {}, set())
 
 
 class Changes(unittest.TestCase):
