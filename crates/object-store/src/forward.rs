@@ -11,7 +11,9 @@ use futures::future::BoxFuture;
 use crate::error::ObjectStoreError;
 use crate::payload::Payload;
 use crate::s3::S3Store;
-use crate::store::{DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, StoreFuture};
+use crate::store::{
+    DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, SignedRead, StoreFuture,
+};
 use crate::version::Version;
 
 macro_rules! forward_to {
@@ -59,7 +61,7 @@ macro_rules! forward_to {
             $inner(self).delete_many(keys)
         }
 
-        fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<String>> {
+        fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<SignedRead>> {
             $inner(self).sign_read(read)
         }
 

@@ -59,7 +59,7 @@ pub use requests::RequestCounter;
 pub use s3::{S3Settings, S3Store};
 pub use store::{
     DELETE_BATCH_KEYS_MAX, DelegatedRead, GetRange, HedgeCounts, LIST_PAGE_KEYS_MAX, ListPage, ListedObject,
-    ObjectHead, ObjectStore, StoreFuture,
+    ObjectHead, ObjectStore, SignedRead, StoreFuture,
 };
 pub use stored_key::{read_server_key, with_stored_key};
 pub use url::{Cloud, InvalidObjectStoreUrl, ObjectStoreUrl};

@@ -30,7 +30,9 @@ use futures::future::BoxFuture;
 use crate::error::ObjectStoreError;
 use crate::payload::Payload;
 use crate::requests::RequestCounter;
-use crate::store::{DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, StoreFuture};
+use crate::store::{
+    DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, SignedRead, StoreFuture,
+};
 use crate::verb::Verb;
 use crate::version::Version;
 use attempt::FailedAttempt;
@@ -178,7 +180,7 @@ impl ObjectStore for RemoteStore {
         self.delete(keys).boxed()
     }
 
-    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<String>> {
+    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<SignedRead>> {
         self.with_retries(0, || self.service.sign_read(read))
             .map(|outcome| outcome.into_result(Verb::Get, &read.key))
             .boxed()

@@ -6,6 +6,7 @@ mod errors;
 mod lifecycle;
 mod put;
 mod service;
+mod signing;
 #[cfg(test)]
 mod tests;
 

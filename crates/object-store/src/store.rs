@@ -121,9 +121,9 @@ pub trait ObjectStore: fmt::Debug + Send + Sync {
     /// may already be deleted.
     fn delete_many<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Vec<Result<(), ObjectStoreError>>>;
 
-    /// Returns a URL with which a program without credentials can make this one read for five minutes; `None` if the store has no
-    /// such URLs. Sends no request, so the object need not exist.
-    fn sign_read<'a>(&'a self, _read: &'a DelegatedRead) -> StoreFuture<'a, Option<String>> {
+    /// Returns a signature with which a program without credentials can make this one read for 15 minutes; `None` if the store has
+    /// no signatures. Sends no request, so the object need not exist.
+    fn sign_read<'a>(&'a self, _read: &'a DelegatedRead) -> StoreFuture<'a, Option<SignedRead>> {
         async { Ok(None) }.boxed()
     }
 
@@ -157,6 +157,13 @@ pub struct DelegatedRead {
     pub is_head: bool,
     /// The headers that the signature covers.
     pub headers: Vec<(&'static str, http::HeaderValue)>,
+}
+
+/// The URL of a [`DelegatedRead`], and the headers that the other program must add to its own.
+#[derive(Debug, Clone)]
+pub struct SignedRead {
+    pub url: String,
+    pub headers: Vec<(String, String)>,
 }
 
 /// Second copies of slow requests.

@@ -7,7 +7,7 @@ use carnax_core::offset::ByteRange;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
     DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, ObjectStoreError, Payload,
-    StoreFuture, Version,
+    SignedRead, StoreFuture, Version,
 };
 use futures::future::BoxFuture;
 
@@ -68,7 +68,7 @@ impl ObjectStore for ReplaceableStore {
         Box::pin(async move { self.current().delete_many(keys).await })
     }
 
-    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<String>> {
+    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<SignedRead>> {
         Box::pin(async move { self.current().sign_read(read).await })
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::attempt::FailedAttempt;
 use crate::payload::Payload;
-use crate::store::{DelegatedRead, GetRange, ListedObject, ObjectHead};
+use crate::store::{DelegatedRead, GetRange, ListedObject, ObjectHead, SignedRead};
 use crate::version::Version;
 
 /// Each call is one attempt, without retries. Keys are valid, and do not contain the prefix of the store.
@@ -33,7 +33,7 @@ pub(crate) trait Service: fmt::Debug + Send + Sync {
 
     async fn list(&self, request: ListRequest<'_>) -> Result<Listed, FailedAttempt>;
 
-    async fn sign_read(&self, _read: &DelegatedRead) -> Result<Option<String>, FailedAttempt> {
+    async fn sign_read(&self, _read: &DelegatedRead) -> Result<Option<SignedRead>, FailedAttempt> {
         Ok(None)
     }
 

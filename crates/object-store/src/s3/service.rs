@@ -1,10 +1,7 @@
 //! The requests for objects, in the forms that servers other than Amazon S3 need.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
-use aws_sdk_s3::presigning::PresigningConfig;
 use aws_sdk_s3::types::{ChecksumMode, Delete, Error as KeyError, ObjectIdentifier};
 use aws_smithy_runtime_api::http::Request;
 use aws_smithy_types::base64;
@@ -18,10 +15,8 @@ use crate::payload::{CRC32C_METADATA, Payload};
 use crate::remote::attempt::{Cause, FailedAttempt};
 use crate::remote::body;
 use crate::remote::service::{ListRequest, Listed, Service};
-use crate::store::{DELETE_BATCH_KEYS_MAX, DelegatedRead, GetRange, ListedObject, ObjectHead};
+use crate::store::{DELETE_BATCH_KEYS_MAX, DelegatedRead, GetRange, ListedObject, ObjectHead, SignedRead};
 use crate::version::Version;
-
-const SIGNATURE_LIFETIME: Duration = Duration::from_secs(300);
 
 #[async_trait]
 impl Service for Bucket {
@@ -93,22 +88,8 @@ impl Service for Bucket {
         })
     }
 
-    async fn sign_read(&self, read: &DelegatedRead) -> Result<Option<String>, FailedAttempt> {
-        let config = PresigningConfig::expires_in(SIGNATURE_LIFETIME).expect("the limit is a week");
-        let (key, headers) = (self.prefix.join(&read.key), read.headers.clone());
-        let add_headers = move |request: &mut Request| {
-            for (name, value) in &headers {
-                request.headers_mut().insert(*name, value.to_str().unwrap_or_default().to_owned());
-            }
-        };
-        let signed = if read.is_head {
-            let head = self.client.head_object().bucket(&self.name).key(key).customize();
-            head.mutate_request(add_headers).presigned(config).await?
-        } else {
-            let get = self.client.get_object().bucket(&self.name).key(key).customize();
-            get.mutate_request(add_headers).presigned(config).await?
-        };
-        Ok(Some(signed.uri().to_owned()))
+    async fn sign_read(&self, read: &DelegatedRead) -> Result<Option<SignedRead>, FailedAttempt> {
+        super::signing::sign(self, read).await.map(Some)
     }
 
     fn delete_keys_max(&self) -> usize {

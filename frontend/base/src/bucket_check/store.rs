@@ -7,7 +7,7 @@ use carnax_core::offset::ByteRange;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
     DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, ObjectStoreError, Payload,
-    StoreFuture, Version,
+    SignedRead, StoreFuture, Version,
 };
 use futures::future::BoxFuture;
 
@@ -66,7 +66,7 @@ impl ObjectStore for BucketCheck {
         self.store.delete_many(keys)
     }
 
-    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<String>> {
+    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<SignedRead>> {
         self.store.sign_read(read)
     }
 

@@ -19,7 +19,7 @@ use carnax_core::segment::SegmentWriter;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
     DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, ObjectStoreError, Payload,
-    StoreFuture, Verb, Version,
+    SignedRead, StoreFuture, Verb, Version,
 };
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::outcome;
@@ -294,7 +294,7 @@ impl ObjectStore for ObservedStore {
         self.inner.delete_many(keys)
     }
 
-    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<String>> {
+    fn sign_read<'a>(&'a self, read: &'a DelegatedRead) -> StoreFuture<'a, Option<SignedRead>> {
         self.inner.sign_read(read)
     }
 

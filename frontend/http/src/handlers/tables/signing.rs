@@ -72,9 +72,10 @@ pub(crate) async fn sign(
         Problem::new(ErrorCode::Forbidden, detail)
     })?;
     let signed = services.accept.context.object_store.sign_read(&read).await;
-    let url = signed.map_err(|error| Problem::new(error.code(), &error))?;
-    let url = url.ok_or_else(|| parameters::invalid("remote signing needs a bucket on S3"))?;
-    Ok(Json(json!({"uri": url, "headers": {}})))
+    let signed = signed.map_err(|error| Problem::new(error.code(), &error))?;
+    let signed = signed.ok_or_else(|| parameters::invalid("remote signing needs a bucket on S3"))?;
+    let headers: Value = signed.headers.into_iter().map(|(name, value)| (name, json!([value]))).collect();
+    Ok(Json(json!({"uri": signed.url, "headers": headers})))
 }
 
 impl SignRequest {
