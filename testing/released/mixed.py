@@ -108,6 +108,8 @@ def check_refusal(cluster: Cluster, old: pathlib.Path) -> None:
     """An old frontend serves nothing and is not ready, says why, and is a concern until it stops."""
     frontend = cluster.add_frontend(f"old-{len(cluster.servers)}")
     frontend.program, frontend.timeout = old / frontend.program.name, DEADLINE_SECONDS
+    # An earlier check may have used the same name.
+    frontend.log.unlink(missing_ok=True)
     frontend.start()
 
     def refusal(method: str, path: str, body: object = None) -> bytes:

@@ -5,6 +5,7 @@ import dataclasses
 import enum
 import http.client
 import os
+import socket
 import ssl
 import sys
 import threading
@@ -111,6 +112,8 @@ class FaultyGateway(Gateway):
             # Clients close their connections at any time.
             with contextlib.suppress(OSError), self.tls.wrap_socket(request, server_side=True) if self.tls else request as connection:
                 super().finish_request(connection, client_address)
+                # Closing is not enough while another thread starts a process, which briefly inherits the socket.
+                connection.shutdown(socket.SHUT_WR)
         finally:
             self.count_connection(-1)
 
