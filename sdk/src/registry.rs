@@ -58,7 +58,7 @@ impl ClientBuilder {
 impl Registry {
     /// Sets the header `Authorization`, for a client without an access token. Fails if it has control characters.
     pub fn with_authorization(self, value: &str) -> Result<Self, RequestError> {
-        let mut value = HeaderValue::try_from(value).map_err(RequestError::invalid)?;
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(RequestError::invalid)?;
         value.set_sensitive(true);
         Ok(Self { authorization: Some(value), ..self })
     }

@@ -44,6 +44,8 @@ pub(super) fn client(
                 .fold(GoogleCloudStorageBuilder::new(), |builder, (key, value)| {
                     builder.with_config(key, value)
                 });
+            // Batches go to the JSON API. All other requests, their counts and their errors are those of the XML API.
+            let builder = builder.with_disable_bulk_delete(true);
             let builder = builder.with_bucket_name(bucket).with_retry(no_retries);
             let first =
                 builder.clone().with_http_connector(for_credentials).build().map_err(misconfigured)?;
