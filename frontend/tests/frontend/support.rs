@@ -145,7 +145,7 @@ impl Frontend {
     ) -> Response {
         let mut request = Request::builder().method(method).uri(format!("http://{}{path}", self.address));
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let body = body.into();
         if !body.is_empty() && headers.iter().all(|(name, _)| *name != "content-type") {

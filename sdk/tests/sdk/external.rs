@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::anyhow;
 use bytes::Bytes;
 use carnax::admin::acl::{Acl, Operation, Principal, Resource};
-use carnax::admin::{AlterTopic, MessageState, PutQueue};
+use carnax::admin::{AlterTopic, MessageState, NewToken, PutQueue};
 use carnax::error::ErrorCode;
 use carnax::queue::{AlterQueue, QueueSettings, ReceivedMessage, Reject, WorkOptions};
 use carnax::topic::TopicSettings;
@@ -258,7 +258,9 @@ async fn the_server_accepts_typed_acls_and_returns_them_unchanged() {
     };
 
     let dev = Dev::start();
-    let admin = dev.client().admin();
+    let created =
+        dev.client().admin().create_token(&NewToken::new(["admin".parse().unwrap()])).await.unwrap();
+    let admin = Client::builder().endpoints([&dev.url]).token(created.token).build().unwrap().admin();
     let (ada, staff) = (Principal::User("ada"), Principal::Group("k8s"));
     let mut parts = vec![
         (ada, Read, Resource::Topic("orders")),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use carnax::{ErrorCode, Offset, PartitionIndex, ProduceError, Record, RecordMetadata, SideEffects};
 use carnax_core::record::Batch;
 use carnax_test_support::wait_until;
@@ -187,11 +188,12 @@ async fn after_a_rejected_request_the_next_ones_are_stored_in_order() {
 async fn batches_follow_a_lower_limit_of_the_topic() {
     const LIMIT: usize = 4_000;
     let log = Log::new(1);
-    let server = start_with(&log, |log, received| {
+    let is_too_large = |body: &Bytes| {
+        Batch::parse_all(body.clone()).unwrap().iter().any(|batch| batch.bytes().len() > LIMIT)
+    };
+    let server = start_with(&log, move |log, received| {
         let is_lowered = log.change(|state| !state.config.is_empty());
-        let batches = Batch::parse_all(received.body.clone()).unwrap();
-        let is_too_large = is_lowered && batches.iter().any(|batch| batch.bytes().len() > LIMIT);
-        is_too_large.then(|| Reply::problem(ErrorCode::TooLarge, |_| {}))
+        (is_lowered && is_too_large(&received.body)).then(|| Reply::problem(ErrorCode::TooLarge, |_| {}))
     })
     .await;
     let producer = client(&server).producer("t").build().await.unwrap();
@@ -200,8 +202,9 @@ async fn batches_follow_a_lower_limit_of_the_topic() {
     for delivery in in_time(send_all(&producer, records)).await {
         in_time(delivery).await.unwrap();
     }
-    let requests = server.received_with(&Method::POST).len();
-    assert!(requests < 12, "{requests} requests: the new limit was not requested");
+    // Other requests are repeated if they overtake each other, because this server does not hold early ones.
+    let refused = server.received_with(&Method::POST).iter().filter(|sent| is_too_large(&sent.body)).count();
+    assert!((1..=5).contains(&refused), "{refused} requests were too large: the new limit was not requested");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use carnax_kafka::message::{coordinator, group_admin, group_offsets, membership,
 use carnax_kafka::{ApiKey, KafkaError};
 use kafka_protocol::messages::{self, BrokerId};
 
-use crate::{decode, encode, text, topic_name, versions};
+use crate::{TOPIC_ID, decode, encode, text, topic_name, versions};
 
 #[test]
 fn producer_id_messages() {
@@ -175,8 +175,11 @@ fn heartbeat_and_leave_messages() {
     }
 }
 
-fn named() -> group_offsets::OffsetTopic {
-    group_offsets::OffsetTopic::Name("a".to_owned())
+fn offset_topic(version: i16) -> group_offsets::OffsetTopic {
+    match version {
+        ..10 => group_offsets::OffsetTopic::Name("a".to_owned()),
+        _ => group_offsets::OffsetTopic::Id(TOPIC_ID),
+    }
 }
 
 #[test]
@@ -189,6 +192,7 @@ fn group_offset_messages() {
             .with_committed_metadata(Some(text("note")));
         let topic = messages::offset_commit_request::OffsetCommitRequestTopic::default()
             .with_name(topic_name("a"))
+            .with_topic_id(TOPIC_ID.to_vec().try_into().unwrap())
             .with_partitions(vec![partition]);
         let request = messages::OffsetCommitRequest::default()
             .with_group_id(group_id())
@@ -203,7 +207,7 @@ fn group_offset_messages() {
             committed_metadata: Some("note".to_owned()),
         };
         assert_eq!(decoded.topics[0].partitions, [partition]);
-        let topics = vec![(named(), vec![(4, KafkaError::IllegalGeneration)])];
+        let topics = vec![(offset_topic(version), vec![(4, KafkaError::IllegalGeneration)])];
         let response = group_offsets::OffsetCommitResponse { topics };
         let decoded: messages::OffsetCommitResponse = encode(api, version, &response);
         let partition = &decoded.topics[0].partitions[0];
@@ -214,6 +218,7 @@ fn group_offset_messages() {
         let request = if version >= 8 {
             let topic = messages::offset_fetch_request::OffsetFetchRequestTopics::default()
                 .with_name(topic_name("a"))
+                .with_topic_id(TOPIC_ID.to_vec().try_into().unwrap())
                 .with_partition_indexes(vec![4]);
             let group = messages::offset_fetch_request::OffsetFetchRequestGroup::default()
                 .with_group_id(group_id())
@@ -228,7 +233,7 @@ fn group_offset_messages() {
         let request = request.with_require_stable(version >= 7);
         let decoded: group_offsets::OffsetFetchRequest = decode(api, version, &request);
         assert_eq!(decoded.require_stable, version >= 7);
-        assert_eq!(decoded.groups[0].topics, Some(vec![(named(), vec![4])]));
+        assert_eq!(decoded.groups[0].topics, Some(vec![(offset_topic(version), vec![4])]));
         let offset = group_offsets::CommittedOffset {
             partition_index: 4,
             committed_offset: 41,
@@ -238,7 +243,7 @@ fn group_offset_messages() {
         let group = group_offsets::FetchedGroupOffsets {
             group_id: "g".to_owned(),
             error: KafkaError::None,
-            topics: vec![(named(), vec![offset])],
+            topics: vec![(offset_topic(version), vec![offset])],
         };
         let response = group_offsets::OffsetFetchResponse { groups: vec![group] };
         let decoded: messages::OffsetFetchResponse = encode(api, version, &response);
@@ -261,9 +266,9 @@ fn offset_delete_messages() {
         let request =
             messages::OffsetDeleteRequest::default().with_group_id(group_id()).with_topics(vec![topic]);
         let decoded: group_offsets::OffsetDeleteRequest = decode(api, version, &request);
-        let wanted = vec![(named(), vec![4])];
+        let wanted = vec![(offset_topic(version), vec![4])];
         assert_eq!(decoded, group_offsets::OffsetDeleteRequest { group_id: "g".to_owned(), topics: wanted });
-        let topics = vec![(named(), vec![(4, KafkaError::GroupSubscribedToTopic)])];
+        let topics = vec![(offset_topic(version), vec![(4, KafkaError::GroupSubscribedToTopic)])];
         let response = group_offsets::OffsetDeleteResponse { error: KafkaError::GroupIdNotFound, topics };
         let decoded: messages::OffsetDeleteResponse = encode(api, version, &response);
         let partition = &decoded.topics[0].partitions[0];

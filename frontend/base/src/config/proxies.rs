@@ -102,7 +102,7 @@ mod tests {
         for (peer, lines, expected) in cases {
             let mut headers = HeaderMap::new();
             for line in lines {
-                headers.append("x-forwarded-for", line.parse().unwrap());
+                headers.append("x-forwarded-for", line.as_bytes().try_into().unwrap());
             }
             assert_eq!(proxies.client(parse(peer), &headers), parse(expected), "{peer:?} {lines:?}");
         }
