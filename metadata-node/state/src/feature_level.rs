@@ -39,6 +39,8 @@ impl FeatureLevel {
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
     pub const CURRENT: Self = Self::V0_8;
+    /// The lowest level at which this build serves: that of the previous release. Older entries are only replayed.
+    pub const FLOOR: Self = Self::V0_7;
     /// Introduced all changes of version 0.8.
     pub const V0_8: Self = Self(17);
     /// Introduced all changes of version 0.7.
