@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::time::Instant;
 
-use carnax_table::{Columns, Content, Record, Rules, Survey, Writer};
+use carnax_table::{Columns, Content, Record, Survey, Writer};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -24,7 +24,7 @@ fn main() -> Result<()> {
     let copies = arguments.next().map_or(Ok(1), |copies| copies.parse())?;
     let start = Instant::now();
 
-    let mut survey = Survey::new(&Columns::default(), Rules::default());
+    let mut survey = Survey::new(&Columns::default(), &[]);
     read(&path, copies, |record| {
         survey.add(record);
         Ok(())

@@ -36,15 +36,6 @@ pub enum Change {
         /// Exclusive.
         before_ms: i64,
     },
-    /// Replaces all rows of some partitions of a compacted topic.
-    Rewrite {
-        /// The result of the last survey.
-        columns: Columns,
-        /// The partitions whose files are removed.
-        partitions: Vec<u32>,
-        /// The new files, each with rows of one partition.
-        runs: Vec<Run>,
-    },
     /// Replaces single files.
     Replace {
         /// The columns of the new files. Only an export changes those of the table.
@@ -99,7 +90,7 @@ impl Change {
             Self::Append { runs, .. } | Self::Replace { runs, reason: Reason::Export, .. } => {
                 (&runs[..], Some(0))
             }
-            Self::Rewrite { runs, .. } | Self::Replace { runs, .. } => (&runs[..], None),
+            Self::Replace { runs, .. } => (&runs[..], None),
             Self::Merge { merge, runs: Some(runs) } => (&runs[..], merge.level),
             Self::Merge { .. } | Self::Expire { .. } | Self::Stage { .. } | Self::Progress => (&[][..], None),
         };
@@ -164,7 +155,7 @@ impl Change {
             Self::Append { .. } | Self::Stage { .. } | Self::Progress => "append",
             Self::Merge { .. } | Self::Replace { reason: Reason::Compaction, .. } => "replace",
             Self::Expire { .. } => "delete",
-            Self::Rewrite { .. } | Self::Replace { .. } => "overwrite",
+            Self::Replace { .. } => "overwrite",
         }
     }
 
@@ -174,10 +165,6 @@ impl Change {
 
     /// Whether it removes a file for its contents, or may remove one of several files.
     fn removes(&self, files: &Contents) -> bool {
-        match self {
-            Self::Expire { before_ms } => files.retained_from_ms < *before_ms,
-            Self::Rewrite { partitions, .. } => partitions.iter().any(|index| files.may_have(*index)),
-            _ => false,
-        }
+        matches!(self, Self::Expire { before_ms } if files.retained_from_ms < *before_ms)
     }
 }

@@ -1,7 +1,6 @@
 //! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
 
 use crate::columns::Pin;
-use crate::keyed::KeyKind;
 use crate::stop::Stop;
 use crate::table::Table;
 
@@ -28,15 +27,17 @@ impl Table {
     }
 
     /// Whether the table of a compacted topic with so many partitions may have lost rows to
-    /// [seeded hashes](KeyKind::SeededBytes).
+    /// [seeded hashes](Self::has_seeded_hashes).
     pub fn has_confused_keys(&self, partitions: usize) -> bool {
         !self.progress.accepts_keys
             && (self.progress.has_confused_keys || partitions > 1 && self.has_seeded_hashes())
     }
 
-    /// Whether a data file of a compacted topic has an index with [seeded hashes](KeyKind::SeededBytes).
+    /// Whether a data file of a compacted topic has an index of version 0.4 or 0.5, whose hashes have the partition as their
+    /// seed. XXH3 only XORs its seed into a short key, so similar keys of different partitions can have the same hash.
     pub fn has_seeded_hashes(&self) -> bool {
-        self.progress.manifests.iter().any(|manifest| manifest.contents.is_indexed_for(KeyKind::SeededBytes))
+        let mut contents = self.progress.manifests.iter().map(|manifest| &manifest.contents);
+        contents.any(|files| files.key_index.is_some() && !files.hashes_partition)
     }
 
     /// Keeps that doubt when the files with such hashes are gone. A rebuild ends it.

@@ -65,7 +65,7 @@ pub use rewrite::{Cast, Source, Stray};
 pub use rewrite_state::Rewrite;
 pub use run::{OffsetRange, Run, Totals};
 pub use stop::Stop;
-pub use survey::{Rules, Survey};
+pub use survey::Survey;
 pub use table::Table;
 pub use version::{Commit, Version};
 pub use writer::{Job, PartitionedWriter, RunJobs, Writer};

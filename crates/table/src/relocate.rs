@@ -32,9 +32,9 @@ impl Table {
         for (entry, deletes) in entries.iter_mut().zip(delete_files) {
             files.push((entry.file.path.clone(), entry.file.relocate_deletes(location, deletes)?));
         }
-        let (schema, has_sizes) = manifest::format_of(file)?;
+        let (schema, layout) = manifest::format_of(file)?;
         let listed = self.listed(path).ok_or(Error::Stale)?;
-        let file = manifest::encode(location, listed.origin, &schema, &entries, false, has_sizes);
+        let file = manifest::encode(location, listed.origin, &schema, &entries, false, layout);
         listed.bytes = file.len() as u64;
         listed.contents = Contents::of(entries.iter().map(|entry| entry.file.contents));
         files.push((path.to_owned(), file));

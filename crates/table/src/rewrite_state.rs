@@ -13,7 +13,7 @@ pub struct Rewrite {
     pub(crate) wanted: Columns,
     /// A requested rewrite also joins split columns, and forgets empty ones.
     pub is_requested: bool,
-    /// The confirmed values that it stores. Version 0.5 would ignore them.
+    /// The confirmed values that it stores.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) fills: Vec<Fill>,
     /// Whether exports wait for its end.

@@ -56,7 +56,7 @@ impl Run {
         self.file.contents.totals
     }
 
-    /// `None` unless it was written for a table with keys, from feature level 13 on.
+    /// `None` unless it was written for a table with keys. Files of version 0.3 have none.
     pub fn key_index(&self) -> Option<KeyIndex> {
         Some(KeyIndex { start: self.file.contents.key_index?, rows: self.totals().rows })
     }
@@ -66,16 +66,11 @@ impl Run {
         self.key_index().filter(|_| self.file.contents.is_indexed_for(kind))
     }
 
-    /// Whether it may have rows of a partition.
-    pub fn may_have(&self, partition: u32) -> bool {
-        self.file.contents.may_have(partition)
-    }
-
     /// An upper bound of its rows below `offsets`, which has an offset for each partition.
     pub fn rows_below(&self, offsets: &[u64]) -> u64 {
         let lower = self.file.statistics.lower.iter().find(|(id, _)| *id == Column::OFFSET);
         let first = lower.and_then(|(_, bound)| bound.first_chunk().copied()).map_or(0, u64::from_le_bytes);
-        let own = (0..).zip(offsets).filter(|(partition, _)| self.may_have(*partition));
+        let own = (0..).zip(offsets).filter(|(partition, _)| self.file.contents.may_have(*partition));
         own.map(|(_, offset)| offset.saturating_sub(first))
             .fold(0, u64::saturating_add)
             .min(self.totals().rows)
@@ -188,7 +183,7 @@ impl Contents {
         self.periods.map_or(Partitioning::None, |periods| periods.unit)
     }
 
-    pub(crate) fn may_have(&self, partition: u32) -> bool {
+    fn may_have(&self, partition: u32) -> bool {
         (self.partition_min..=self.partition_max).contains(&partition)
     }
 

@@ -23,21 +23,10 @@ use crate::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, RUN_RECORD_BYTES_MAX};
 use crate::lookup::{ByName, ByType};
 use crate::record::{Content, ROOT_FIELD, Record, root_fields};
 
-/// What decides about columns, besides the records.
-#[derive(Debug, Clone, Default)]
-pub struct Rules {
-    /// The topic's entry `table.types`.
-    pub pins: Vec<Pin>,
-    /// Frontends of version 0.3 may export too, so there are only columns that they can fill.
-    pub is_upgrading: bool,
-    /// Frontends of version 0.4 may export too, so MongoDB's wrappers stay text.
-    pub keeps_wrappers: bool,
-}
-
 /// Extends the columns of a table, so that they hold the records of a run.
 #[derive(Debug, Clone)]
 pub struct Survey {
-    rules: Rules,
+    pins: Vec<Pin>,
     columns: Columns,
     evolution: Evolution,
     /// In a rebuild, the fields that a schema has declared so far.
@@ -63,14 +52,13 @@ struct Tallies {
     by_field: ByName<Option<Tally>>,
     positions: Positions,
     new_fields: usize,
-    unwraps: bool,
 }
 
 impl Survey {
     /// Starts from the columns of the table, or from the result of the previous run's survey.
-    /// Pins apply also without records.
-    pub fn new(columns: &Columns, rules: Rules) -> Self {
-        let mut evolution = Evolution::new(&columns.values, columns.last_id(), rules.is_upgrading);
+    /// `pins` are the entries of `table.types`, and apply also without records.
+    pub fn new(columns: &Columns, pins: &[Pin]) -> Self {
+        let mut evolution = Evolution::new(&columns.values, columns.last_id());
         let mut all = columns.written();
         evolution.dormant = all.include_dormant();
         let mut by_field = ByName::new();
@@ -87,10 +75,9 @@ impl Survey {
                 by_field,
                 positions: Positions::default(),
                 new_fields: 0,
-                unwraps: !rules.is_upgrading && !rules.keeps_wrappers,
             },
             record_bytes: 0,
-            rules,
+            pins: pins.to_vec(),
         };
         survey.apply_pins();
         survey
@@ -106,7 +93,7 @@ impl Survey {
                 self.add_typed(record, kind, value);
             }
         }
-        if let Some(key) = record.decoded_key.filter(|_| !self.rules.is_upgrading) {
+        if let Some(key) = record.decoded_key {
             self.add_key(key);
         }
     }
@@ -137,9 +124,9 @@ impl Survey {
                     tally.reopen(column);
                 }
                 let was_undecided = column.is_undecided();
-                tally.apply(column, !self.rules.is_upgrading);
+                tally.apply(column);
                 column.notes.unwraps |=
-                    self.tallies.unwraps && was_undecided && !column.is_undecided() && column.is_text();
+                    was_undecided && !column.is_undecided() && column.is_text();
             }
         }
         self.apply_pins();
@@ -148,7 +135,7 @@ impl Survey {
     }
 
     fn apply_pins(&mut self) {
-        self.rules.pins.iter().for_each(|pin| pin.apply(&mut self.columns.values));
+        self.pins.iter().for_each(|pin| pin.apply(&mut self.columns.values));
     }
 
     fn add_plain(&mut self, record: &Record<'_>) {
@@ -157,18 +144,17 @@ impl Survey {
         tallies.positions.start(&members);
         let Ok(members) = members.iter(record.value.unwrap_or_default()) else { return };
 
-        let unwraps = tallies.unwraps;
         for member in members.filter(|member| !matches!(member.token(), Token::Null)) {
             if let Some(tally) = tallies.positions.get(&member, &mut tallies.by_field) {
-                tally.get_or_insert_default().add_member(&member, unwraps);
+                tally.get_or_insert_default().add_member(&member);
             } else if let Some(name) = member.name() {
-                tallies.update(&name, |tally| tally.add_member(&member, unwraps));
+                tallies.update(&name, |tally| tally.add_member(&member));
             }
         }
     }
 
     fn add_typed(&mut self, record: &Record<'_>, kind: &Arc<Type>, value: &Value) {
-        let Self { rules, evolution, columns: Columns { values: columns, .. }, .. } = self;
+        let Self { pins, evolution, columns: Columns { values: columns, .. }, .. } = self;
         let known = self.types.get_or_insert_with(kind, || {
             let (fields, mut names) = (root_fields(kind), ByName::new());
             evolution.source =
@@ -185,13 +171,13 @@ impl Survey {
                 }
             }
             evolution.declare(columns, &fields, 0);
-            if !rules.is_upgrading && !record.type_name.is_empty() {
+            if !record.type_name.is_empty() {
                 evolution.require(columns, &Field::new(TYPE_FIELD, Type::String), 0);
             }
-            rules.pins.iter().for_each(|pin| pin.apply(columns));
+            pins.iter().for_each(|pin| pin.apply(columns));
             KnownType { names, decimals: VariableFields::new(&fields, columns), has_id: false }
         });
-        if !rules.is_upgrading && record.schema_id.is_some() && !std::mem::replace(&mut known.has_id, true) {
+        if record.schema_id.is_some() && !std::mem::replace(&mut known.has_id, true) {
             evolution.require(columns, &Field::new(SCHEMA_ID_FIELD, Type::Long), 0);
         }
         let (Type::Struct(_), Value::Struct(fields)) = (&**kind, value) else {
@@ -224,9 +210,8 @@ impl Survey {
 
 impl Tallies {
     fn add(&mut self, field: &str, json: &str) {
-        let unwraps = self.unwraps;
         if json != "null" {
-            self.update(field, |tally| tally.add(json, unwraps));
+            self.update(field, |tally| tally.add(json));
         }
     }
 

@@ -17,12 +17,12 @@ use crate::run::Totals;
 use crate::stop::Stop;
 
 /// The table property with the [`Progress`]. Its name has the version of the format.
-const PROGRESS_V1: &str = "carnax.export.v1";
-/// Version 0.3 refuses this format, of which its sweeps would miss files.
-const PROGRESS_V2: &str = "carnax.export.v2";
+const PROGRESS_KEY: &str = "carnax.export.v2";
+/// Its name in the files of version 0.3, which have a subset of the fields.
+const PROGRESS_V1_KEY: &str = "carnax.export.v1";
 /// The table property with the [`History`] of the current columns.
 const HISTORY_KEY: &str = "carnax.columns.v1";
-/// The table property with the [`Lineage`]. Version 0.4 keeps it, unlike an unknown part of the progress.
+/// The table property with the [`Lineage`].
 const LINEAGE_KEY: &str = "carnax.source.v1";
 /// With `false`, Iceberg's libraries refuse to purge a table, to expire its snapshots and to remove orphan files.
 const GC_KEY: &str = "gc.enabled";
@@ -62,10 +62,7 @@ pub(crate) struct Progress {
     /// For each primitive column, an upper bound of its values in the data files. It is unknown for older columns.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub value_counts: BTreeMap<i32, u64>,
-    /// Whether new manifests have the sizes of columns.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_sizes: bool,
-    /// Whether [seeded hashes](crate::KeyKind::SeededBytes) may have cost it rows.
+    /// Whether [seeded hashes](Table::has_seeded_hashes) may have cost it rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_confused_keys: bool,
     /// Whether its owner has stated that they have not.
@@ -76,8 +73,6 @@ pub(crate) struct Progress {
     pub topic: Option<String>,
     #[serde(skip)]
     pub lineage: Option<Lineage>,
-    #[serde(skip)]
-    pub is_v2: bool,
 }
 
 impl Table {
@@ -110,22 +105,15 @@ impl Table {
         table
     }
 
-    /// Returns this table in the current format, which version 0.3 cannot read, with the partitioning of its new files.
-    pub fn upgraded(mut self, partitioning: Partitioning) -> Self {
-        self.progress.is_v2 = true;
+    /// Returns this table with the partitioning of its new files.
+    pub fn with_partitioning(mut self, partitioning: Partitioning) -> Self {
         self.metadata.default_spec_id = partitioning.spec_id();
         self.metadata.add_spec(partitioning);
         self
     }
 
-    /// Returns this table with the sizes of columns in its new manifests, which version 0.4 cannot read.
-    pub fn with_column_sizes(mut self, has_sizes: bool) -> Self {
-        self.progress.has_sizes |= has_sizes;
-        self
-    }
-
     /// Makes the metadata file right for engines that read it without the catalog: its snapshots get exact times, and its
-    /// properties protect its files. The catalog of version 0.5 would find no backdated times.
+    /// properties protect its files.
     ///
     /// The file also names its topic, so that a sweep, which knows only the folder, can drop the snapshots that it deletes.
     pub fn standalone(mut self, topic: &str) -> Self {
@@ -133,7 +121,7 @@ impl Table {
         self
     }
 
-    /// The topic of a [standalone](Self::standalone) table, at the time of its commit.
+    /// The topic of a [standalone](Self::standalone) table, at the time of its commit. Files up to version 0.5 have none.
     pub fn topic(&self) -> Option<&str> {
         self.progress.topic.as_deref()
     }
@@ -152,13 +140,12 @@ impl Table {
         let mut metadata: Metadata = serde_json::from_slice(file).map_err(Error::invalid)?;
         metadata.restore_backdated_times();
         metadata.properties.retain(|key, _| key != GC_KEY && key != DATA_PATH_KEY);
-        let is_v2 = metadata.properties.contains_key(PROGRESS_V2);
-        let progress = metadata.properties.remove(progress_key(is_v2));
-        let progress = progress.ok_or_else(|| Error::invalid(format!("metadata without {PROGRESS_V2}")))?;
+        let progress = [PROGRESS_KEY, PROGRESS_V1_KEY].iter().find_map(|key| metadata.properties.remove(*key));
+        let progress = progress.ok_or_else(|| Error::invalid(format!("metadata without {PROGRESS_KEY}")))?;
         let lineage = metadata.properties.remove(LINEAGE_KEY).map(|lineage| serde_json::from_str(&lineage));
         let lineage = lineage.transpose().map_err(Error::invalid)?;
         let progress =
-            Progress { is_v2, lineage, ..serde_json::from_str(&progress).map_err(Error::invalid)? };
+            Progress { lineage, ..serde_json::from_str(&progress).map_err(Error::invalid)? };
         let schema =
             metadata.schemas.last_mut().ok_or_else(|| Error::invalid("metadata without a schema"))?;
         if let Some(history) = metadata.properties.remove(HISTORY_KEY) {
@@ -180,7 +167,7 @@ impl Table {
             file["properties"][GC_KEY] = "false".into();
             file["properties"][DATA_PATH_KEY] = format!("{}/data", self.location()).into();
         }
-        file["properties"][progress_key(self.progress.is_v2)] =
+        file["properties"][PROGRESS_KEY] =
             serde_json::to_string(&self.progress).expect("its keys are text or numbers").into();
         let history = &self.columns().history;
         if *history != History::default() {
@@ -275,8 +262,4 @@ impl Table {
             self.progress.manifests.iter().map(|manifest| manifest.contents.retained_from_ms).min()?;
         (retention_ms >= 0).then(|| oldest.saturating_add(retention_ms).saturating_add(1))
     }
-}
-
-fn progress_key(is_v2: bool) -> &'static str {
-    if is_v2 { PROGRESS_V2 } else { PROGRESS_V1 }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::change::{Change, Reason, Remaining};
 use crate::error::Error;
 use crate::failure::Failure;
-use crate::iceberg::manifest::{self, Entry, Origin};
+use crate::iceberg::manifest::{self, Entry, Layout, Origin};
 use crate::iceberg::manifest_list::{self, Manifest, OpenRun};
 use crate::iceberg::metadata::{COMMITTED_KEY, Snapshot, VALID_FROM_KEY};
 use crate::keyed::{Deletes, Lineage};
@@ -31,8 +31,6 @@ pub struct Commit {
     pub now_ms: i64,
     /// How long the files of a replaced snapshot exist.
     pub grace_ms: i64,
-    /// Whether some snapshots before the newest ones stay.
-    pub keeps_older_snapshots: bool,
     /// The time of the plan, if the table now has all records below the stable offsets of that plan.
     pub complete_at_ms: Option<i64>,
     /// For an export: its records were appended between these times.
@@ -79,7 +77,7 @@ impl Table {
         }
         if change.is_visible() || self.metadata.snapshots.is_empty() {
             self.add_snapshot(&mut next, change, deletes, manifests, commit, new_path)?;
-            if self.progress.is_v2 && matches!(change.operation(), "replace" | "delete") {
+            if matches!(change.operation(), "replace" | "delete") {
                 next.table.add_empty_append(snapshot_id(&new_path()), commit);
             }
         }
@@ -96,7 +94,7 @@ impl Table {
         if change.drops_columns() {
             next.table.metadata.drop_snapshots(i64::MAX);
         }
-        next.table.metadata.thin_snapshots(commit.keeps_older_snapshots.then_some(commit.grace_ms));
+        next.table.metadata.thin_snapshots(commit.grace_ms);
         next.table.metadata.drop_snapshots(commit.now_ms.saturating_sub(commit.grace_ms));
         Ok(next)
     }
@@ -117,7 +115,7 @@ impl Table {
                 next.table.metadata.set_columns(columns.written());
                 next.table.progress.skipped = self.skipped().saturating_add(*skipped);
             }
-            Change::Rewrite { columns, .. } | Change::Replace { columns, reason: Reason::Export, .. } => {
+            Change::Replace { columns, reason: Reason::Export, .. } => {
                 next.table.metadata.set_columns(columns.written());
             }
             Change::Merge { merge, .. } => {
@@ -162,7 +160,6 @@ impl Table {
         if let Some(entries) = deletes.entries(origin, &next.removed, change.drops_columns()) {
             next.table.progress.deletes = next.write_manifests(origin, entries, false, new_path);
         }
-        removed.retain(|_| self.progress.is_v2);
         let removals = next.write_manifests(origin, removed, true, new_path);
 
         let snapshot = Snapshot {
@@ -297,9 +294,8 @@ impl Version {
         for entries in groups.flat_map(|group| group.chunks(MANIFEST_FILES_MAX)) {
             self.table.metadata.add_spec(partitioning(&entries[0]));
             let schema = serde_json::json!(self.table.metadata.schema());
-            let has_sizes = self.table.progress.has_sizes;
             let file =
-                manifest::encode(self.table.location(), origin, &schema, entries, are_removed, has_sizes);
+                manifest::encode(self.table.location(), origin, &schema, entries, are_removed, Layout::WithSizes);
             let added = entries.iter().filter(|entry| entry.origin == origin);
             let added: Totals = added.map(|entry| entry.file.contents.totals).sum();
             let path = new_path();

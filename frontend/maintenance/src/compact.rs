@@ -58,26 +58,21 @@ pub(super) async fn compact(
     totals: &mut JobTotals,
 ) -> Result<Outcome, MaintenanceError> {
     let mut compaction = Compaction { maintenance, stop: limit.stop, totals, damage: Damage::default() };
-    let mut after = None;
     let mut outcome = Outcome::Interrupted;
     let latest_end = limit.deadline + DAMAGED_JOB_TIME;
     while !limit.is_over(compaction.damage.error.is_some() && Instant::now() < latest_end) {
-        let damaged = &compaction.damage.partitions;
         let request = PlanCompaction {
-            after,
             lease: Some(job.lease),
             bytes_max: Some(maintenance.merge_plan_bytes),
-            damaged: damaged.iter().copied().collect(),
+            damaged: compaction.damage.partitions.iter().copied().collect(),
+            ..PlanCompaction::default()
         };
         let mut plan = maintenance.client.query(request).await?;
-        let mut rounds = plan.take_rounds();
-        // Nodes up to version 0.5 plan damaged partitions again, after all others.
-        rounds.retain(|round| !damaged.contains(&round.on));
-        let Some(last) = rounds.last() else {
+        let rounds = plan.take_rounds();
+        if rounds.is_empty() {
             outcome = Outcome::Finished;
             break;
-        };
-        after = Some(last.on);
+        }
         compaction.execute(&plan, &rounds).await?;
     }
     compaction.damage.error.map_or(Ok(outcome), Err)

@@ -10,7 +10,6 @@ mod copy;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::memory::{PARSED_RECORD_BYTES, reserve, reserve_more};
 use carnax_frontend_base::cpu_bound::with_records;
@@ -24,11 +23,10 @@ use carnax_frontend_log::queue::read::read_leased;
 use carnax_frontend_log::queue::{Leases, QueueEngine};
 use carnax_rpc::{
     DeadLetters, DeadLettersTaken, DeadRange, LeaseId, LeasedRange, MessageRange, SettleAction,
-    TakeDeadLetters, UnitSettlement, level,
+    TakeDeadLetters, UnitSettlement,
 };
 use tokio::sync::Semaphore;
 
-use super::POLL_INTERVAL_MAX;
 use copy::Copies;
 
 /// Messages per append. With a partition and a range for each, they fit into a unit.
@@ -61,15 +59,9 @@ impl DeadLetterWorker {
         while !stop() {
             let lease = LeaseId(entropy.next_u64());
             let take = TakeDeadLetters { lease, max_messages: MESSAGES_MAX, max_bytes: BYTES_MAX as u64 };
-            let letters = match client.idempotent_command(take).await.map_err(CommandError::into_problem) {
-                Ok(DeadLettersTaken { letters: Some(letters), .. }) => letters,
-                Ok(DeadLettersTaken { ask_again_ms, .. }) => {
-                    return Ok(Duration::from_millis(ask_again_ms));
-                }
-                // Nodes of earlier versions have no queues.
-                Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(POLL_INTERVAL_MAX),
-                Err(problem) => return Err(problem),
-            };
+            let DeadLettersTaken { letters, ask_again_ms, .. } =
+                client.idempotent_command(take).await.map_err(CommandError::into_problem)?;
+            let Some(letters) = letters else { return Ok(Duration::from_millis(ask_again_ms)) };
             let ranges: Vec<MessageRange> = letters.ranges.iter().map(|dead| dead.messages.range).collect();
             let leases = self.queues.leases(letters.queue.clone(), lease, ranges.clone());
             let result = Box::pin(self.copy(&letters, &leases)).await;
@@ -85,8 +77,7 @@ impl DeadLetterWorker {
 
     async fn copy(&self, letters: &DeadLetters, leases: &Leases) -> Result<(), Problem> {
         let Self { fetch, accept, append_memory, .. } = self;
-        let AppendContext { client, metrics, settings, .. } = &*accept.context;
-        let follows_jobs = client.has_level(level::JOB_IDENTITY).await?;
+        let AppendContext { metrics, settings, .. } = &*accept.context;
         // An outdated limit must not decide that a record is too large.
         let topic = accept.topics.refresh(&letters.topic).await?;
         let leased =
@@ -103,7 +94,7 @@ impl DeadLetterWorker {
         let mut memory = reserve(append_memory, 0)?;
         reserve_more(&mut memory, bytes, settings.append_memory_bytes)?;
         let Copies { records, originals, copied, dropped, mut left, omitted, .. } =
-            with_records(|budget| Copies::of(letters, &topic, &read, follows_jobs, budget));
+            with_records(|budget| Copies::of(letters, &topic, &read, budget));
         left.append(&mut read.unread);
         let holes = std::mem::take(&mut read.holes);
         drop(read);
@@ -112,8 +103,7 @@ impl DeadLetterWorker {
             let acknowledged = copied.into_iter().map(|range| (leases.id, range)).collect();
             let settlement = UnitSettlement { queue: letters.queue.clone(), acknowledged };
             let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
-            let append = if follows_jobs { append.copying(originals) } else { append };
-            let records = AppendRecords::Atomic(Box::new(append));
+            let records = AppendRecords::Atomic(Box::new(append.copying(originals)));
             let memory = Arc::new(memory);
             accept
                 .append(AppendRequest { records, deduplication: Deduplication::None, memory, token: None })

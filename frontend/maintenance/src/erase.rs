@@ -14,7 +14,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::http::dead_letter_header;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
@@ -48,11 +47,7 @@ pub(super) async fn erase(
     let deadline = Instant::now() + JOB_TIME_MAX;
     let is_late = || stop() || Instant::now() >= deadline;
     while !is_late() {
-        let plan = match maintenance.client.query(PlanErasure { lease: Some(job.lease) }).await {
-            // Nodes of earlier versions have no erasures.
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => None,
-            plan => plan?,
-        };
+        let plan = maintenance.client.query(PlanErasure { lease: Some(job.lease) }).await?;
         let Some(plan) = plan else { return Ok(Outcome::Finished) };
         let ErasurePlan { incarnation, id, step, .. } = plan;
         let progress = match &plan.task {

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::lease_renewal::renew_until_lost;
 use super::{
-    JOB_TIME_MAX, JobTotals, Maintenance, MaintenanceError, POLL_INTERVAL_MAX, StopCheck, delete_many,
+    JOB_TIME_MAX, JobTotals, Maintenance, MaintenanceError, StopCheck, delete_many,
 };
 
 /// How long a process that stops tries to release its table.
@@ -43,8 +43,6 @@ impl Maintenance {
                 Ok(TableTaken { ask_again_ms, .. }) => {
                     return result.map(|()| Duration::from_millis(ask_again_ms));
                 }
-                // Nodes of earlier versions have no tables.
-                Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(POLL_INTERVAL_MAX),
                 Err(problem) => return Err(problem.into()),
             };
             let renew = || self.report_table(&job, TableProgress::Working);

@@ -17,16 +17,14 @@ pub(crate) struct Evolution {
     pub source: Source,
     /// The ids of the dormant columns among the top-level ones. They do not count towards the limit.
     pub dormant: BTreeSet<i32>,
-    /// See [`Rules::is_upgrading`](crate::Rules::is_upgrading).
-    is_upgrading: bool,
     last_id: i32,
     leaves: usize,
 }
 
 impl Evolution {
-    pub(crate) fn new(columns: &[Column], last_id: i32, is_upgrading: bool) -> Self {
+    pub(crate) fn new(columns: &[Column], last_id: i32) -> Self {
         let leaves = columns.iter().map(|column| column.kind.leaves()).sum();
-        Self { source: Source::default(), dormant: BTreeSet::new(), is_upgrading, last_id, leaves }
+        Self { source: Source::default(), dormant: BTreeSet::new(), last_id, leaves }
     }
 
     /// Makes `siblings`, which are inside `depth` other columns, hold the fields of a struct.
@@ -41,7 +39,7 @@ impl Evolution {
                 .retain(|alias| !is_declared(alias) || !std::mem::replace(&mut is_taken, true));
         }
         for field in fields.iter().filter(|field| field.name.len() <= COLUMN_NAME_BYTES_MAX) {
-            if !self.is_upgrading && !siblings.iter().any(|column| column.takes(&field.name)) {
+            if !siblings.iter().any(|column| column.takes(&field.name)) {
                 let former = siblings
                     .iter()
                     .position(|column| self.is_renamed(column, field) && !column.fields().any(is_declared));
@@ -90,7 +88,7 @@ impl Evolution {
             let wanted = format!("{}_{}", first.name, column.kind.name());
             column.set_name(names::unique(&wanted, &column.kind, siblings), first.field());
         } else {
-            column.notes.default = field.default.clone().filter(|_| depth == 0 && !self.is_upgrading);
+            column.notes.default = field.default.clone().filter(|_| depth == 0);
             column.set_name(names::unique(names::of_field(&field.name), &column.kind, siblings), &field.name);
         }
         siblings.push(column);
@@ -203,7 +201,6 @@ impl Evolution {
                 self.leaves += 1;
                 Some(Kind::map([self.next_id(), self.next_id()], self.kind(value, depth + 1)?))
             }
-            Type::Logical { stored, .. } if self.is_upgrading => self.kind(stored, depth),
             _ => {
                 self.leaves += 1;
                 Some(Kind::Primitive(Primitive::of_new_column(kind)))

@@ -17,14 +17,9 @@ use crate::limits::{HISTORY_INTERVALS, SCHEMAS_MAX, SNAPSHOTS_MAX};
 const REPLACED_KEY: &str = "carnax.replaced-ms";
 
 impl Metadata {
-    /// Keeps the newest snapshots. With a grace period, it also keeps those that time travel selects at the start of an interval.
-    pub(crate) fn thin_snapshots(&mut self, grace_ms: Option<i64>) {
+    /// Keeps the newest snapshots, and those that time travel selects at the start of an interval.
+    pub(crate) fn thin_snapshots(&mut self, grace_ms: i64) {
         let older = self.snapshots.len().saturating_sub(SNAPSHOTS_MAX);
-        let Some(grace_ms) = grace_ms else {
-            self.snapshots.drain(..older);
-            return;
-        };
-
         let interval_ms = grace_ms.unsigned_abs().div_ceil(HISTORY_INTERVALS as u64).max(1).cast_signed();
         let mut kept = Vec::new();
         for pair in self.snapshots.windows(2).take(older) {

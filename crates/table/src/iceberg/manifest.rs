@@ -13,7 +13,7 @@ use crate::run::{Contents, DataFile, Run, Statistics};
 
 /// The header entry with the [`Contents`] of each file. Its name has the version of the manifest's layout.
 const CONTENTS_KEY: &str = "carnax.files.v1";
-/// The layout that also has [`SIZE_FIELDS`]. Version 0.4 cannot read it.
+/// The layout that also has [`SIZE_FIELDS`].
 const CONTENTS_WITH_SIZES_KEY: &str = "carnax.files.v2";
 /// They follow the bounds.
 const SIZE_FIELDS: &str = include_str!("manifest_sizes.avsc");
@@ -22,6 +22,14 @@ const END_OF_FIELDS: &str = "\n  ]}}";
 const STATUS_EXISTING: i64 = 0;
 const STATUS_ADDED: i64 = 1;
 const STATUS_DELETED: i64 = 2;
+
+/// The fields of a data file in a manifest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// That of versions 0.3 and 0.4. It is only written to move such a manifest, which must always give the same bytes.
+    WithoutSizes,
+    WithSizes,
+}
 
 /// The snapshot that added a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,23 +81,24 @@ pub(crate) fn encode(
     schema: &serde_json::Value,
     entries: &[Entry],
     are_removed: bool,
-    has_sizes: bool,
+    layout: Layout,
 ) -> Bytes {
+    let has_sizes = layout == Layout::WithSizes;
     let contents: Vec<_> = entries.iter().map(|entry| entry.file.contents).collect();
     let partitioning = contents.first().map_or(Partitioning::None, Contents::partitioning);
     // The only empty list is that of the partition's fields.
-    let layout = include_str!("manifest.avsc").replace("[]", &partitioning.avro_fields().to_string());
+    let avro = include_str!("manifest.avsc").replace("[]", &partitioning.avro_fields().to_string());
     let listed =
         |Entry { file, .. }: &Entry| Listed { contents: file.contents, failures: file.failures.clone() };
     let listed: Vec<_> = entries.iter().map(listed).collect();
-    let (key, layout) = if has_sizes {
+    let (key, avro) = if has_sizes {
         let fields = SIZE_FIELDS.trim().trim_matches(['[', ']']);
-        (CONTENTS_WITH_SIZES_KEY, layout.replace(END_OF_FIELDS, &format!(",{fields}{END_OF_FIELDS}")))
+        (CONTENTS_WITH_SIZES_KEY, avro.replace(END_OF_FIELDS, &format!(",{fields}{END_OF_FIELDS}")))
     } else {
-        (CONTENTS_KEY, layout)
+        (CONTENTS_KEY, avro)
     };
     let header = [
-        ("avro.schema", &*layout),
+        ("avro.schema", &*avro),
         ("schema", &schema.to_string()),
         ("schema-id", &schema["schema-id"].to_string()),
         ("partition-spec", &partitioning.spec_fields().to_string()),
@@ -138,11 +147,12 @@ fn read_counts(input: &mut Decoder<'_>) -> Result<[Vec<(i32, u64)>; 2], Error> {
     Ok([counts()?, counts()?])
 }
 
-/// The arguments `schema` and `has_sizes` with which a manifest was [encoded](encode).
-pub(crate) fn format_of(manifest: &[u8]) -> Result<(serde_json::Value, bool), Error> {
+/// The arguments `schema` and `layout` with which a manifest was [encoded](encode).
+pub(crate) fn format_of(manifest: &[u8]) -> Result<(serde_json::Value, Layout), Error> {
     let (_, schema) = Decoder::open(manifest, "schema")?;
     let has_sizes = Decoder::open(manifest, CONTENTS_WITH_SIZES_KEY).is_ok();
-    Ok((serde_json::from_str(schema).map_err(Error::invalid)?, has_sizes))
+    let layout = if has_sizes { Layout::WithSizes } else { Layout::WithoutSizes };
+    Ok((serde_json::from_str(schema).map_err(Error::invalid)?, layout))
 }
 
 /// Omits deleted files.

@@ -84,7 +84,7 @@ impl Event {
 
     fn new(record: &Record<'_>, kind: KeyKind) -> Self {
         let key: Option<Box<[u8]>> = match kind {
-            KeyKind::Bytes | KeyKind::SeededBytes => record.key.map(Box::from),
+            KeyKind::Bytes => record.key.map(Box::from),
             KeyKind::Decoded => record.identity().map(Box::from),
         };
         let unchanged: Box<[String]> = record.unchanged_fields.into();

@@ -32,9 +32,6 @@ pub enum KeyKind {
     /// Keys with the same bytes in one partition, as in key compaction.
     #[default]
     Bytes,
-    /// The same with the hash of versions 0.4 and 0.5, whose seed is the partition. XXH3 only XORs its seed into a short key,
-    /// so similar keys of different partitions can have the same hash.
-    SeededBytes,
     /// Keys with the same [identity](crate::Record::identity) in any partition.
     Decoded,
 }
@@ -69,7 +66,6 @@ impl KeyHash {
     pub(crate) fn of(kind: KeyKind, partition: u32, key: &[u8]) -> Self {
         match kind {
             KeyKind::Bytes => Self::in_partition(partition, key),
-            KeyKind::SeededBytes => Self::seeded(partition, key),
             KeyKind::Decoded => Self::of_identity(key),
         }
     }

@@ -92,7 +92,7 @@ pub(super) struct Repair {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct SourceTable {
-    /// That of the first table is stored where version 0.4 expects it.
+    /// That of the first table has its own place in the stored form, from version 0.4.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: CdcSource,
     /// The partition and the time of its latest event.

@@ -37,9 +37,9 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Counts JSON other than `null`. With `unwraps`, MongoDB's wrappers count as their values.
-    pub(super) fn add(&mut self, json: &str, unwraps: bool) {
-        if unwraps && let Some((kind, value)) = unwrap_extended_json(json) {
+    /// Counts JSON other than `null`. MongoDB's wrappers count as their values.
+    pub(super) fn add(&mut self, json: &str) {
+        if let Some((kind, value)) = unwrap_extended_json(json) {
             return self.add_unwrapped(&kind, &value);
         }
         match json.as_bytes() {
@@ -65,12 +65,12 @@ impl Tally {
 
     /// As [`Self::add`], without reading the value again.
     #[inline]
-    pub(super) fn add_member(&mut self, member: &Member<'_>, unwraps: bool) {
+    pub(super) fn add_member(&mut self, member: &Member<'_>) {
         match member.token() {
             Token::Null => {}
             Token::Integer(long) => self.add_long(long),
             token @ (Token::Text | Token::Time { .. }) => self.add_text(token, member.content()),
-            Token::Any => self.add(member.json(), unwraps),
+            Token::Any => self.add(member.json()),
         }
     }
 
@@ -87,8 +87,8 @@ impl Tally {
     }
 
     /// After its first real values, only a column of inferred numbers gets another type.
-    pub(super) fn apply(&self, column: &mut Column, infers_times: bool) {
-        if let Some(kind) = self.kind(infers_times) {
+    pub(super) fn apply(&self, column: &mut Column) {
+        if let Some(kind) = self.kind() {
             column.decide(&kind);
         }
         if column.notes.source.is_some() || column.notes.is_pinned {
@@ -116,7 +116,7 @@ impl Tally {
     }
 
     /// The type of a new column: that of most values. `None` if there were only placeholders.
-    fn kind(&self, infers_times: bool) -> Option<Type> {
+    fn kind(&self) -> Option<Type> {
         let numbers =
             self.integers + self.large_integers + self.huge_integers + self.fractions + self.decimals;
         let times = self.local_times + self.zoned_times;
@@ -129,7 +129,7 @@ impl Tally {
             Type::Boolean
         } else if strings < most {
             Type::Bytes
-        } else if infers_times && times > self.texts {
+        } else if times > self.texts {
             Type::Timestamp { utc: self.zoned_times > 0 }
         } else {
             Type::String

@@ -22,9 +22,7 @@ impl IndexWriter {
 
     pub(super) fn add(&mut self, record: &Record<'_>, has_error: bool) {
         let key = match self.kind {
-            KeyKind::Bytes | KeyKind::SeededBytes => {
-                record.key.map(|key| KeyHash::of(self.kind, record.partition, key))
-            }
+            KeyKind::Bytes => record.key.map(|key| KeyHash::in_partition(record.partition, key)),
             KeyKind::Decoded => record.identity().map(|identity| KeyHash::of_identity(&identity)),
         };
         self.push(key, has_error);
@@ -32,7 +30,7 @@ impl IndexWriter {
 
     pub(super) fn copy(&mut self, file: &Reader, row: &StoredRow, has_error: bool) -> Result<(), Error> {
         let key = match self.kind {
-            KeyKind::Bytes | KeyKind::SeededBytes => row.key_hash(self.kind),
+            KeyKind::Bytes => row.key_hash(self.kind),
             // The registry may have lost the schema of the key.
             KeyKind::Decoded => Some(
                 *file

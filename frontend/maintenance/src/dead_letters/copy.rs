@@ -35,12 +35,11 @@ pub(super) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    /// An operator can repair damage, but a letter without content can never be redriven. `keeps_damaged` avoids those.
+    /// A damaged message gets no letter: an operator can repair damage, but a letter without content can never be redriven.
     pub(super) fn of(
         letters: &'a DeadLetters,
         topic: &'a Topic,
         read: &LeasedRead,
-        keeps_damaged: bool,
         budget: &mut Budget,
     ) -> Self {
         let mut copies = Self {
@@ -51,36 +50,28 @@ impl<'a> Copies<'a> {
             originals: Vec::new(),
             copied: Vec::new(),
             omitted: 0,
-            dropped: Vec::new(),
+            dropped: read.damaged.clone(),
             left: Vec::new(),
         };
-        let mut damaged = read.damaged.clone();
         for records in &read.partitions {
             let taken = records.for_each(budget, |offset, _, record| {
                 let has_space = copies.bytes < BYTES_MAX;
                 if has_space {
-                    copies.add(records.on, offset, Some(record));
+                    copies.add(records.on, offset, record);
                 }
                 has_space
             });
             let taken = taken.unwrap_or_else(|problem| {
                 let end = damaged_until(&problem);
-                damaged.extend(records.within(Offset::ZERO..end));
+                copies.dropped.extend(records.within(Offset::ZERO..end));
                 end
             });
             copies.left.extend(records.within(taken..Offset::MAX));
         }
-        if keeps_damaged {
-            copies.dropped.append(&mut damaged);
-        }
-        for range in damaged {
-            (range.from.0..range.to.0).for_each(|offset| copies.add(range.on, Offset(offset), None));
-        }
         copies
     }
 
-    /// Adds the copy of a message, whose record is `None` if it is damaged.
-    fn add(&mut self, on: TopicPartition, offset: Offset, record: Option<&Record>) {
+    fn add(&mut self, on: TopicPartition, offset: Offset, record: &Record) {
         let ranges = &self.letters.ranges;
         let dead = &ranges
             [ranges.partition_point(|dead| (dead.messages.range.on, dead.messages.range.to) <= (on, offset))];
@@ -97,16 +88,11 @@ impl<'a> Copies<'a> {
             self.record(key, value, &[headers, error.as_slice()].concat())
                 .or_else(|| self.record(key, value, headers))
         };
-        let whole = record.and_then(|record| {
-            let headers = [record.headers.as_slice(), origin.as_slice()].concat();
-            build(record.key.as_deref().or(own_key), record.value.as_deref(), &headers)
-        });
+        let headers = [record.headers.as_slice(), origin.as_slice()].concat();
+        let whole = build(record.key.as_deref().or(own_key), record.value.as_deref(), &headers);
         let is_whole = whole.is_some();
         let copy = whole.or_else(|| {
-            origin.push(header(
-                dead_letter_header::OMITTED,
-                if record.is_some() { "too_large" } else { "damaged" },
-            ));
+            origin.push(header(dead_letter_header::OMITTED, "too_large"));
             // Not a tombstone, which compaction would remove.
             build(own_key, Some(b"".as_slice()), &origin)
         });

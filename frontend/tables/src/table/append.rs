@@ -48,7 +48,7 @@ impl Tables {
     ) -> Result<Option<(Change, Progress)>, Problem> {
         let backlog = plan.backlog();
         let mut survey = ExportSurvey {
-            survey: Survey::new(table.columns(), plan.rules()),
+            survey: Survey::new(table.columns(), &plan.pins),
             late_rows: LateRows::new(table, plan.partitioning),
             is_late,
             sample_ends: BTreeMap::new(),

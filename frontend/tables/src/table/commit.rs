@@ -10,7 +10,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_base::metadata_client::CommandError;
-use carnax_rpc::{CommitTable, TableSchedule, TableVersion, level, metadata_file_id};
+use carnax_rpc::{CommitTable, TableSchedule, TableVersion};
 use carnax_table::{Change, Commit, Deletion, Reason, Stop, Table, Version};
 
 use super::Tables;
@@ -100,7 +100,7 @@ impl Tables {
         let Progress { offsets, restart, returns_to, mut schedule, deletions } = progress;
         let is_export = matches!(
             change,
-            Change::Append { .. } | Change::Rewrite { .. } | Change::Replace { reason: Reason::Export, .. }
+            Change::Append { .. } | Change::Replace { reason: Reason::Export, .. }
         );
         let is_complete = is_export && offsets == plan.offsets(|partition| partition.stable);
         let complete_at = is_complete.then_some(plan.log_time);
@@ -111,7 +111,6 @@ impl Tables {
         let times = Commit {
             now_ms: plan.now().millis(),
             grace_ms: if is_rebuilding { 0 } else { plan.grace_ms.cast_signed() },
-            keeps_older_snapshots: plan.level >= level::SPARSE_HISTORY,
             complete_at_ms: complete_at.map(Timestamp::millis),
             appended_ms: (is_export && !restart && !is_rebuilding).then(|| {
                 [plan.behind_since(), plan.backlog_until.unwrap_or(plan.log_time)].map(Timestamp::millis)
@@ -120,13 +119,7 @@ impl Tables {
         let manifests = self.files.get_all(id, table.manifests_for(change)).await?;
         let deletes = Box::pin(self.write_deletes(plan, table, change, deletions, upload)).await?;
         let applied = compute(|| {
-            let upgraded = || {
-                table
-                    .clone()
-                    .upgraded(plan.partitioning)
-                    .with_column_sizes(plan.level >= level::TABLE_COLUMN_SIZES)
-            };
-            let table = if plan.is_upgraded() { &upgraded() } else { table };
+            let table = &table.clone().with_partitioning(plan.partitioning);
             let mut version =
                 table.apply(change, &deletes, &manifests, times, &mut || upload.new_id(plan).to_string())?;
             if plan.is_cdc && plan.config.retention.is_some() {
@@ -136,9 +129,7 @@ impl Tables {
                 version.table.note_confused_keys();
             }
             version.table.set_stop(pending_stop(table, &offsets).cloned());
-            if plan.is_standalone() {
-                version.table = version.table.standalone(plan.topic.name.as_str());
-            }
+            version.table = version.table.standalone(plan.topic.name.as_str());
             Ok((version.table.to_json(), version))
         });
         let (json, Version { table, files, .. }) = match applied {
@@ -146,7 +137,7 @@ impl Tables {
             applied => applied.map_err(internal)?,
         };
         let number = plan.table.version.map_or(1, |version| version.number + 1);
-        let version = TableVersion { number, file: metadata_file_id(upload.new_id(plan), plan.level) };
+        let version = TableVersion { number, file: upload.new_id(plan).into_protected() };
         let json_bytes = json.len();
         upload.add_object(metadata_key(id, version), json.into());
         for (path, bytes) in files {
@@ -155,7 +146,7 @@ impl Tables {
         upload.flush(plan).await?;
 
         if let Some(kind) = plan.keys() {
-            // Plans return it as `needs_purge_since`: the released type cannot get a further field.
+            // Plans return it as `needs_purge_since`.
             schedule.not_before = table.needs_purge_since_ms(kind).map(Timestamp::from_millis);
         }
         let schedule = TableSchedule {
@@ -175,7 +166,7 @@ impl Tables {
             restart,
             complete_at,
             schedule,
-            fault: fault(plan, &table).filter(|_| plan.level >= level::TABLE_CONDITION),
+            fault: fault(plan, &table),
             returns_to,
         };
         match self.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
@@ -204,7 +195,6 @@ impl Tables {
         let metrics = &self.metrics.tables;
         match change {
             Change::Append { runs, .. }
-            | Change::Rewrite { runs, .. }
             | Change::Replace { runs, reason: Reason::Export, .. } => {
                 metrics.exports.inc();
                 metrics.rows.inc_by(runs.iter().map(|run| run.totals().rows).sum());

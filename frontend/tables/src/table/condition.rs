@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TableMode;
-use carnax_rpc::{TableFault, TableSummary, level};
+use carnax_rpc::{TableFault, TableSummary};
 use carnax_table::{Doubt, Stop, Table, repair_advice};
 
 use super::Tables;
@@ -95,9 +95,8 @@ pub(super) fn fault(plan: &Plan, table: &Table) -> Option<TableFault> {
     } else if !table.doubts(plan.topic.name.as_str(), &plan.pins).is_empty() {
         Some(TableFault::Uncertain)
     } else if plan.has_confused_keys(table) {
-        // An alert could not end if the rebuild is no option. Below level 15, a rebuild would lose the rows again.
-        let can_rebuild = plan.level >= level::V0_6 && has_whole_log(plan);
-        Some(if can_rebuild { TableFault::Uncertain } else { TableFault::Skipped })
+        // An alert could not end if the rebuild is no option.
+        Some(if has_whole_log(plan) { TableFault::Uncertain } else { TableFault::Skipped })
     } else {
         skipped_records(plan, table).map(|_| TableFault::Skipped)
     }
@@ -138,14 +137,13 @@ fn cause_of_stop(plan: &Plan, table: &Table, is_readable: bool) -> Option<Doubt>
 
 fn confused_keys(plan: &Plan, table: &Table) -> Option<Doubt> {
     plan.has_confused_keys(table).then(|| {
-        let upgrade = if plan.level >= level::V0_6 { "" } else { "run `carnax cluster upgrade`, and then " };
         let warning = if has_whole_log(plan) { "" } else { "; it drops the rows of deleted records, so try --dry-run first" };
         Doubt {
             kind: "confused_keys",
             column: None,
-            message: "rows may be missing: below feature level 15, a key of 5 to 8 or 16 bytes could replace a similar one of another partition".to_owned(),
+            message: "rows may be missing: in files from before version 0.6, a key of 5 to 8 or 16 bytes could replace a similar one of another partition".to_owned(),
             repair: format!(
-                "{upgrade}run `carnax table rebuild {0}`{warning}; if the topic never had such keys, run `carnax table \
+                "run `carnax table rebuild {0}`{warning}; if the topic never had such keys, run `carnax table \
                  repair {0} --accept` instead",
                 plan.topic.name
             ),

@@ -12,9 +12,8 @@ use carnax_core::problem::Problem;
 use carnax_core::record::{Header, Record};
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
-use carnax_frontend_log::fetch::newest::NewestOffsets;
 use carnax_table::{
-    Columns, Content, Inherited, OffsetRange, Reader, RecordId, Splitter, StoredRow, Stray, Survey, Writer,
+    Columns, Content, Inherited, OffsetRange, Reader, RecordId, Splitter, Stray, Survey, Writer,
 };
 
 use super::Tables;
@@ -57,22 +56,14 @@ pub(super) enum Selection {
     Events,
     /// Sorted.
     Records(Vec<RecordId>),
-    /// The current value of each key of a compacted partition.
-    Newest(NewestOffsets),
 }
 
 impl Selection {
-    /// Whether the key of a row has a newer record.
-    pub(super) fn replaces(&self, row: &StoredRow) -> bool {
-        matches!((self, &row.key), (Self::Newest(newest), Some(key)) if newest.is_superseded(Offset(row.offset), key))
-    }
-
     fn selects(&self, plan: &Plan, partition: PartitionIndex, offset: Offset, record: &Record) -> bool {
         let is_selected = match self {
             Self::Events => return true,
             Self::All => true,
             Self::Records(records) => records.binary_search(&(partition.0, offset.0)).is_ok(),
-            Self::Newest(newest) => newest.is_live(offset, record),
         };
         is_selected && !is_expired(plan, record)
     }
@@ -101,7 +92,7 @@ impl<'a> Converter<'a> {
         ranges: &[OffsetRange],
     ) -> Result<(Columns, Vec<OffsetRange>), Problem> {
         let mut reader = LogReader::new(self.tables, self.plan, ranges);
-        let mut survey = Survey::new(columns, self.plan.rules());
+        let mut survey = Survey::new(columns, &self.plan.pins);
         let mut add = |record: &carnax_table::Record<'_>| {
             survey.add(record);
             Ok(Continue(()))
@@ -119,7 +110,7 @@ impl<'a> Converter<'a> {
             value: Some(Bytes::new()),
             headers: Default::default(),
         };
-        let mut survey = Survey::new(columns, self.plan.rules());
+        let mut survey = Survey::new(columns, &self.plan.pins);
         for id in records {
             survey.add(&self.kept.get(id).filter(|decoded| !decoded.needs_value())?.row(&empty));
         }

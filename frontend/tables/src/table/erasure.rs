@@ -25,7 +25,7 @@ use super::{IsLate, Tables};
 
 type Matches<'a> = &'a (dyn Fn(&StoredRow) -> bool + Sync);
 
-// Both sort before the cursors of all files, so a worker of version 0.4 starts its search again.
+// Unlike the cursor of a file, neither starts with a digit.
 const COLUMNS_CURSOR: &str = "!";
 const FOOTERS_PREFIX: &str = "+";
 

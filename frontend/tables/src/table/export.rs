@@ -1,7 +1,6 @@
 //! Exports the next records of a topic.
 
 use carnax_core::problem::Problem;
-use carnax_rpc::level;
 use carnax_table::Table;
 
 use super::commit::{Outcome, pending_stop};
@@ -46,17 +45,15 @@ impl Tables {
         let mut table = table.with_skipped(plan.gap());
         let mut converter = Converter::new(self, plan).await?;
         let mut upload = Upload::new(self);
-        let written = if plan.keys().is_some() {
+        let written = if plan.compacted {
             Box::pin(self.apply_changes(plan, &mut table, &mut converter, &mut upload, is_late)).await?
-        } else if plan.compacted {
-            Box::pin(self.replace_partitions(plan, &table, &mut converter, &mut upload, is_late)).await?
         } else {
             Box::pin(self.append(plan, &table, &mut converter, &mut upload, is_late)).await?
         };
         let Some((change, progress)) = written else { return Ok(false) };
         // A stop is stored once, so that an export that fails again makes no version.
         let is_new_stop =
-            plan.level >= level::TABLE_CONDITION && pending_stop(&table, &progress.offsets).is_none();
+            pending_stop(&table, &progress.offsets).is_none();
         let stop = converter.damage.as_ref().filter(|_| is_new_stop).map(Damage::stop);
         if converter.damage.is_none() || progress.has_moved(plan) {
             if stop.is_some() {

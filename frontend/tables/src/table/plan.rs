@@ -12,9 +12,9 @@ use carnax_core::topic::{TableConfig, TableMode, TopicName};
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::{
     ListTables, PlanTable, TablePage, TablePartition, TablePartitioning, TablePlan, TableVersion,
-    TopicConfig, TopicRef, level,
+    TopicConfig, TopicRef,
 };
-use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Rules, Table};
+use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Table};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
@@ -111,41 +111,18 @@ impl Plan {
         self.config.mode == TableMode::Off
     }
 
-    /// Whether the table may get formats that version 0.3 cannot read.
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.level >= level::TABLE_REWRITES
-    }
-
-    /// Whether new metadata files are right without the catalog. Version 0.5 would not find them.
-    pub(super) fn is_standalone(&self) -> bool {
-        self.level >= level::STANDALONE_METADATA
-    }
-
-    pub(super) fn rules(&self) -> Rules {
-        Rules {
-            pins: self.pins.clone(),
-            is_upgrading: !self.is_upgraded(),
-            keeps_wrappers: self.level < level::TABLE_UNWRAPPING,
-        }
-    }
-
     /// `None` unless the table has key indexes and position deletes.
     pub(super) fn keys(&self) -> Option<KeyKind> {
-        (self.compacted && self.is_upgraded()).then(|| self.key_kind())
+        self.compacted.then(|| self.key_kind())
     }
 
-    /// Frontends of version 0.5 would not find the rows in an index with other hashes than theirs.
     pub(super) fn key_kind(&self) -> KeyKind {
-        match (self.is_cdc, self.level >= level::V0_6) {
-            (true, _) => KeyKind::Decoded,
-            (false, true) => KeyKind::Bytes,
-            (false, false) => KeyKind::SeededBytes,
-        }
+        if self.is_cdc { KeyKind::Decoded } else { KeyKind::Bytes }
     }
 
-    /// Whether a table may have lost rows to the former hash, or still can.
+    /// Whether a table may have lost rows to [seeded hashes](Table::has_seeded_hashes).
     pub(super) fn has_confused_keys(&self, table: &Table) -> bool {
-        self.keys().is_some() && !self.is_cdc && table.has_confused_keys(self.partitions.len())
+        self.keys() == Some(KeyKind::Bytes) && table.has_confused_keys(self.partitions.len())
     }
 
     /// For a table with [keys](Self::keys): since when its data files contain deleted rows.
@@ -208,22 +185,15 @@ impl Deref for Plan {
     }
 }
 
-/// Queries a page of tables. Clusters of earlier versions have none.
+/// Queries a page of tables.
 pub fn list_tables(client: &MetadataClient, query: ListTables) -> BoxFuture<'_, Result<TablePage, Problem>> {
-    Box::pin(async move {
-        match client.query(query).await {
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-                Ok(TablePage { tables: Vec::new(), more: false, dropped: Vec::new() })
-            }
-            page => page.map_err(Problem::described),
-        }
-    })
+    Box::pin(async move { client.query(query).await.map_err(Problem::described) })
 }
 
 /// Describes the refusal of a call for a table.
 pub fn explain(problem: Problem, topic: &TopicName) -> Problem {
     match problem.code {
-        ErrorCode::TableNotFound | ErrorCode::RouteNotFound | ErrorCode::FeatureLevelTooLow => {
+        ErrorCode::TableNotFound => {
             let detail = format!("topic {topic} has no table: set its table.mode to columns, raw or cdc");
             Problem::new(ErrorCode::TableNotFound, detail).with(|facts| facts.topic = Some(topic.to_string()))
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_rpc::{TopicRef, level};
+use carnax_rpc::TopicRef;
 use carnax_table::{Change, Confirmation, Doubt, Removal, RepairRefusal, Review, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
@@ -73,7 +73,7 @@ impl Tables {
     ///
     /// # Errors
     /// `conflict` if the table is paused, is stopped or has another mode, or for a [`RepairRefusal`];
-    /// `feature_level_too_low`, and the errors of an export.
+    /// and the errors of an export.
     pub fn plan_repair<'a>(
         &'a self,
         topic: &'a TopicRef,
@@ -122,22 +122,11 @@ impl Tables {
 
     /// Checks the table, and returns its first plan.
     async fn prepare_step(&self, topic: &TopicRef, step: &RepairStep, end: Instant) -> Result<Plan, Problem> {
-        self.client.check_level(level::TABLE_CONDITION, "repairing a table").await?;
-        if *step == RepairStep::Undo {
-            self.client.check_level(level::REPAIR_UNDO, "undoing a repair").await?;
-        } else if let RepairStep::Confirm(_) = step {
-            self.client.check_level(level::CONFIRMED_COLUMNS, "confirming the values of a column").await?;
-        } else if let RepairStep::Declare(_) | RepairStep::Withdraw = step {
-            self.client.check_level(level::TABLE_DECLARATIONS, "declaring a migration").await?;
-        }
         let (first, name) = (self.plan(topic).await?, &topic.name);
         check_running(&first)?;
-        if *step == RepairStep::Accept
-            && !first.is_cdc
-            && first.has_confused_keys(&*self.metadata(&first, first.table.version).await?)
-        {
-            self.client.check_level(level::TABLE_DECLARATIONS, "accepting the keys of a table").await?;
-        } else if !first.is_cdc {
+        let accepts_keys = *step == RepairStep::Accept
+            && first.has_confused_keys(&*self.metadata(&first, first.table.version).await?);
+        if !first.is_cdc && !accepts_keys {
             let detail = format!("table {name} has no source to be repaired from: its table.mode is not cdc");
             return Err(Problem::new(ErrorCode::Conflict, detail));
         }

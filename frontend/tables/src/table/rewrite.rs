@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use carnax_core::problem::Problem;
-use carnax_rpc::{TopicRef, level};
+use carnax_rpc::TopicRef;
 use carnax_table::{Cast, Change, Columns, Reason, Rewrite, Run, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
@@ -24,14 +24,13 @@ impl Tables {
     /// Starts a rewrite unless one was already requested, and takes a step. Workers continue where the time ends.
     ///
     /// # Errors
-    /// `conflict` if the table is paused, and `feature_level_too_low`.
+    /// `conflict` if the table is paused.
     pub fn request_rewrite<'a>(
         &'a self,
         topic: &'a TopicRef,
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Plan, Problem>> {
         Box::pin(async move {
-            self.client.check_level(level::TABLE_REWRITES, "rewriting a table").await?;
             let first = self.plan(topic).await?;
             check_running(&first)?;
             let end = end_of_wait(deadline);
@@ -91,8 +90,7 @@ impl Tables {
                 return self.abandon(plan, table.without_rewrite(&lossy), rewrite).await.map(|()| true);
             }
             files += 1;
-            // Sweeps of version 0.3 would delete staged files.
-            if is_late() && plan.is_upgraded() {
+            if is_late() {
                 break;
             }
         }
@@ -164,10 +162,6 @@ impl Tables {
             if output.writer.is_full() {
                 output.end_file(Vec::new()).await?;
             }
-        }
-        // Version 0.3 needs files with one partition.
-        if plan.compacted && !plan.is_upgraded() {
-            output.end_file(Vec::new()).await?;
         }
         Ok(BTreeSet::new())
     }

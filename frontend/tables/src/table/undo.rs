@@ -10,7 +10,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_object_store::LIST_PAGE_KEYS_MAX;
-use carnax_rpc::{ErasureStage, ListErasures, TopicConfig, TopicRef, level};
+use carnax_rpc::{ErasureStage, ListErasures, TopicConfig, TopicRef};
 use carnax_table::{Table, Undo};
 
 use super::Tables;
@@ -90,7 +90,7 @@ impl Tables {
 pub(super) fn way_back(plan: &Plan) -> Option<Undo> {
     Some(Undo {
         incarnation: plan.incarnation,
-        version: plan.table.version.filter(|_| plan.level >= level::REPAIR_UNDO)?,
+        version: plan.table.version?,
         offsets: plan.offsets(|partition| partition.exported),
         current_at: plan.log_time,
         expires: plan.log_time.saturating_add(Duration::from_millis(plan.grace_ms)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_rpc::{TopicRef, has_former_format};
+use carnax_rpc::TopicRef;
 use carnax_table::{Change, Merge, Run, Table};
 use futures::future::BoxFuture;
 
@@ -33,8 +33,9 @@ impl Tables {
     ) -> BoxFuture<'a, Result<(), Problem>> {
         Box::pin(async move {
             let plan = self.plan(topic).await?;
-            if plan.table.version.is_some_and(|version| has_former_format(version, plan.level)) {
-                // Any other step would commit a version too. If one is due, it gets the next job.
+            if plan.table.version.is_some_and(|version| !version.file.is_protected()) {
+                // The metadata file has an older format. Any other step would commit a version too. If one is due, it
+                // gets the next job.
                 return Box::pin(self.renew_metadata(&plan)).await;
             }
 
@@ -96,10 +97,6 @@ impl Tables {
     }
 
     async fn export_backlog(&self, first: &Plan, is_late: IsLate<'_>) -> Result<(), Problem> {
-        let is_early = first.schedule.not_before.is_some_and(|time| time > first.log_time);
-        if is_early && !first.is_rebuilding() {
-            return Ok(());
-        }
         let _turn = self.turns.take(first.table.id).await;
         let plan = self.plan_again(first).await?;
         if plan.covers(first) { Ok(()) } else { self.export(plan, is_late).await }

@@ -76,12 +76,10 @@ impl<'a> ValueSchemas<'a> {
             is_raw,
             is_cdc: plan.is_cdc,
             has_key_prefixes: !is_raw
-                && plan.is_upgraded()
                 && (plan.is_cdc || registry.has_key_subject(topic).await?),
-            unwraps_payloads: plan.is_cdc || (plan.is_upgraded() && !columns.has_wrapped_payloads()),
+            unwraps_payloads: plan.is_cdc || !columns.has_wrapped_payloads(),
             latest: latest
-                .map(|latest| latest.schema)
-                .filter(|schema| plan.is_upgraded() || schema.format() == Format::Json),
+                .map(|latest| latest.schema),
             unwrapper: Unwrapper::default(),
             ids: BTreeSet::new(),
             resolved: Resolved::default(),

@@ -1,4 +1,4 @@
-//! The responses with the condition of a table. They extend the released ones.
+//! The responses with the condition of a table.
 
 use std::collections::BTreeMap;
 

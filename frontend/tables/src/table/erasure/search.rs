@@ -84,7 +84,7 @@ impl<'a> KeySearch<'a> {
         }
     }
 
-    /// Below feature level 14, the request has the digests of each encoding instead.
+    /// A stored request without `given` has the digests of each encoding instead.
     fn needs_schemas(&self) -> bool {
         self.request.given.as_ref().is_some_and(|given| given.need_decoding)
     }

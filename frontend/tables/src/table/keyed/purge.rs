@@ -16,7 +16,7 @@ const SIZE_FACTOR_MAX: u64 = 8;
 impl Tables {
     /// Copies the files that were due at a plan until `is_late`, but at least one.
     pub(in crate::table) async fn purge(&self, first: &Plan, is_late: IsLate<'_>) -> Result<(), Problem> {
-        if first.keys().is_none() {
+        if !first.compacted {
             return Ok(());
         }
         let until = first.log_time.saturating_sub(first.purge_delay);
@@ -32,7 +32,7 @@ impl Tables {
         }
     }
 
-    /// Copies the files with the key index of an earlier version until `is_late`, but at least one. Returns true if the time has
+    /// Copies the files with seeded hashes in their key index until `is_late`, but at least one. Returns true if the time has
     /// ended. Each export would read all these files, which can take longer than its commit deadline.
     pub(in crate::table) async fn renew_indexes(
         &self,

@@ -4,7 +4,6 @@ use std::slice::from_ref;
 
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
-use carnax_rpc::level;
 use carnax_table::{Capture, Change, Deletes, KeyHash, Reason, Removal, Review, RowId, Run, Table};
 use tokio::time::{Instant, timeout_at};
 
@@ -73,7 +72,7 @@ impl Tables {
                 self.review_file(stored, &mut review, run, replaced(found, run)).await?;
             }
             capture.conclude(&review);
-        } else if stored.plan.level >= level::TABLE_CONDITION {
+        } else {
             capture.delegate(review);
         }
         Ok(())
