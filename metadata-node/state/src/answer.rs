@@ -79,8 +79,7 @@ pub use page::{pages_to_erase, pages_to_page_in, plan_page};
 pub use pending::{awaited_worker, failing_wakeup, overdue_after, pending_work};
 pub use placement::locate_key;
 pub use producer::{
-    check_undeletion, describe_fencing_token, describe_producer, describe_settings, find_append,
-    list_kafka_producers,
+    describe_fencing_token, describe_producer, describe_settings, find_append, list_kafka_producers,
 };
 pub use queue::{
     QueueAnnouncement, QueueLosses, dead_letters, describe_queue, due_dead_letters, find_messages,
@@ -92,7 +91,7 @@ pub use registry::{describe_subject, find_schemas, list_schema_versions};
 pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};
 pub use tails::SentTails;
 pub use token::principals::{find_rights, list_acls, list_disabled, list_users};
-pub use token::{find_scram_keys, find_token, has_admin, list_tokens, was_configured};
+pub use token::{find_scram_keys, find_token, list_tokens, was_configured};
 pub use transaction::{describe_transaction, has_overdue_transaction, list_transactions};
 pub use unexpired::find_unexpired;
 pub use usage::{describe_inline_usage, describe_usage, has_usage_report, monthly_traffic};

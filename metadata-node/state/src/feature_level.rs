@@ -2,6 +2,7 @@
 //!
 //! Design: `docs/dev/design/feature-levels.md`.
 
+mod gates;
 mod rules;
 
 use std::fmt;

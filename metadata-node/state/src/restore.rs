@@ -192,7 +192,19 @@ pub fn open_records(state: &State) -> u64 {
     ranges.map(|range| range.end.since(range.start)).fold(0, u64::saturating_add)
 }
 
-/// Turns the state into that of a new cluster with one node; returns the id of that node.
+/// Raises the state of an old backup to the [floor](FeatureLevel::FLOOR), even if it is fenced. Log time does not advance.
+///
+/// # Errors
+/// `unavailable` if the cluster was never bootstrapped.
+pub fn raise_to_floor(state: &mut State) -> Result<(), Problem> {
+    let level = FeatureLevel::FLOOR;
+    if state.cluster()?.level < level {
+        state.raise_level(Moment { index: state.applied, time: state.log_time, level }, level)?;
+    }
+    Ok(())
+}
+
+/// Turns the state into that of a new cluster with one node; returns the id of that node. Call [`raise_to_floor`] first.
 ///
 /// # Errors
 /// `invalid_value` for an address or a number of voters out of range, `unavailable` if the cluster was never
@@ -230,9 +242,7 @@ pub fn take_over(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem>
 
 /// Notes that the state comes from another site, whose nodes may have another administrator token.
 pub fn change_site(state: &mut State) {
-    if state.feature_level() >= Some(FeatureLevel::TOKENS_OF_SITES) {
-        state.tokens.inherited = state.tokens.last_configured();
-    }
+    state.tokens.inherited = state.tokens.last_configured();
 }
 
 /// Ends transactional Kafka producers, and lets idempotent ones resume after the lost tail.
@@ -241,9 +251,6 @@ fn interrupt_producers(state: &mut State, at: Moment) {
     let transactional: Vec<_> = ids.filter(|id| state.transactions.of_producer(*id).is_some()).collect();
     state.forget_transactions(at);
     state.work_off_backlog(at, Budget::UNLIMITED);
-    if at.level < FeatureLevel::SEQUENCES_FOLLOW_NAMES {
-        return state.kafka_producers.cluster_restored(at.level);
-    }
 
     // Their last batches may just have been aborted.
     for id in transactional {
@@ -291,7 +298,7 @@ fn forget_servers(state: &mut State, at: Moment) {
     }
     state.jobs.cluster_restored(state.log_time);
     state.tables.cluster_restored(&state.settings.typed, at);
-    let has_small_appends = state.erases() && state.topics.quorum_count > 0;
+    let has_small_appends = state.topics.quorum_count > 0;
     state.erasure.cluster_restored(has_small_appends, state.log_time);
     // The new cluster has its own archive.
     state.inline_window = InlineWindow::default();

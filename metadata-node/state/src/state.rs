@@ -147,6 +147,11 @@ impl State {
         self.cluster.as_ref().map(|cluster| cluster.level)
     }
 
+    /// The level whose rules queries follow. A state without a cluster has no rows to which they could apply.
+    pub(crate) fn served_level(&self) -> FeatureLevel {
+        self.feature_level().unwrap_or(FeatureLevel::CURRENT)
+    }
+
     /// The entry before which the Raft log and its snapshots must be removed, because they contain records.
     pub fn log_cut(&self) -> Option<LogCut> {
         self.erasure.cut

@@ -285,7 +285,7 @@ impl Tokens {
         Ok(())
     }
 
-    pub(crate) fn has_admin_at(&self, now: Timestamp) -> bool {
+    fn has_admin_at(&self, now: Timestamp) -> bool {
         self.by_id.values().any(|token| token.is_admin_at(now))
     }
 

@@ -4,12 +4,11 @@ use carnax_core::topic::APPEND_DURABILITY;
 use carnax_rpc::{AUDIT_TOPIC, AuditState, CreateTopic, audit_topic_id};
 
 use crate::State;
-use crate::feature_level::FeatureLevel;
 
 /// Whether frontends write the audit log.
 pub fn audit_state(state: &State) -> AuditState {
     let holder = state.topics.audit_name_holder();
-    if state.feature_level() < Some(FeatureLevel::AUDIT) || holder.is_some_and(|id| id != audit_topic_id()) {
+    if holder.is_some_and(|id| id != audit_topic_id()) {
         AuditState::Unavailable
     } else if state.settings.typed.audit_enabled == 0 {
         AuditState::Off

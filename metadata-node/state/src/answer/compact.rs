@@ -10,7 +10,6 @@ use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TableMode;
 use carnax_rpc::{CompactionRound, SourceSlice, TopicConfig};
 
 use super::planned;
@@ -60,8 +59,8 @@ pub(super) fn compaction_candidate(
 /// `max.compaction.lag.ms`, or when tombstones can be removed. It waits for `compact.interval.ms` after the last round, or
 /// for that lag if it is shorter, unless many new bytes have arrived.
 ///
-/// A round ends at the exported offset of a table, and is due at once if an export of version 0.3 waits for it. For the
-/// lag, it passes that offset with records that are older than the plan of any export that can still commit.
+/// A round ends at the exported offset of a table. For the lag, it passes that offset with records that are older than the
+/// plan of any export that can still commit.
 fn range_to_compact(
     state: &State,
     of @ PartitionRef { topic, partition, .. }: PartitionRef<'_>,
@@ -81,9 +80,7 @@ fn range_to_compact(
     let interval = state.settings.typed.compact_interval;
     let pause = config.max_compaction_lag.map_or(interval, |lag| lag.min(interval));
     let next_round = known.finished.1.saturating_add(pause);
-    let is_awaited = config.table.mode != TableMode::Off
-        && state.tables.of(topic).is_some_and(|(_, table)| table.schedule.needs_compaction);
-    if next_round > now && all_new < limits::COMPACT_BYTES_ENOUGH && !is_awaited {
+    if next_round > now && all_new < limits::COMPACT_BYTES_ENOUGH {
         return None;
     }
     if !one_plan_covers(partition, known.clean_until) {
@@ -92,10 +89,7 @@ fn range_to_compact(
     let clean_bytes = slices.summary().bytes.saturating_sub(all_new);
     let is_overdue = is_overdue(state, of, now);
     let enough = |new: u64| {
-        new > 0
-            && (is_awaited
-                || is_overdue
-                || config.min_cleanable_ratio.is_reached(new, clean_bytes.saturating_add(new)))
+        new > 0 && (is_overdue || config.min_cleanable_ratio.is_reached(new, clean_bytes.saturating_add(new)))
     };
     let mut since = removable.map(|(_, since)| since);
     let mut new_bytes = 0_u64;
@@ -106,9 +100,8 @@ fn range_to_compact(
         let end = compactable_end(partition);
         let exported = state.tables.held_from(of);
         slices.visit_from(known.clean_until, &mut |slice| {
-            // The keys of a single slice can be too many for an export.
-            let is_held = if is_awaited { slice.base >= exported } else { slice.end() > exported };
-            let is_held = is_held && !(is_overdue && is_past_commit_deadline(state, slice, now));
+            let is_held =
+                slice.end() > exported && !(is_overdue && is_past_commit_deadline(state, slice, now));
             if seen >= limits::COMPACT_SLICES_MAX
                 || slice.end() > end
                 || is_held
@@ -187,7 +180,7 @@ fn is_too_young(state: &State, config: &TopicConfig, slice: &Slice, now: Timesta
     if lag.is_zero() {
         return false;
     }
-    // A merge keeps only the newest append time, and below level 14 none. Waiting again must not exceed
+    // A merge keeps only the newest append time, and those of version 0.4 have kept none. Waiting again must not exceed
     // `max.compaction.lag.ms`.
     let is_overdue =
         config.max_compaction_lag.is_some_and(|max| now.since(slice.max_timestamp_or(now)) >= max.max(lag));

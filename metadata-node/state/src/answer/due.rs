@@ -22,7 +22,6 @@ use super::partitions::partitions_from;
 use super::queue::due_dead_letters;
 use super::table::DueTables;
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::Slice;
 
 /// The result of one scan of the state, and the jobs that were assigned since.
@@ -165,7 +164,7 @@ impl DueWork {
 
 /// Chooses the job for a worker: the due kind that was assigned or finished least recently. Does not visit partitions.
 pub fn next_job(state: &State, due: &DueWork, worker: &str, now: Timestamp) -> NextJob {
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let level = state.served_level();
     let mut wait = state.jobs.due_in(&state.settings.typed, now);
     let mut kinds = JobKind::ALL;
     kinds.sort_by_key(|kind| state.jobs.last_success(*kind).max(due.given.get(kind).copied()));

@@ -15,7 +15,6 @@ use super::planned;
 use super::timestamp_type::CommonTimestampType;
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::Topic;
@@ -38,7 +37,7 @@ pub struct FlushPlan {
 pub fn is_flush_due(state: &State, now: Timestamp) -> bool {
     let inline = state.segments.inline();
     let Some(deadline) = flush_deadline(state) else { return false };
-    let allowed = state.settings.inline_bytes(state.feature_level().unwrap_or(FeatureLevel::CURRENT));
+    let allowed = state.settings.typed.inline_bytes;
     deadline <= now || inline.bytes() >= limits::INLINE_FLUSH_BYTES.min(allowed / 2)
 }
 
@@ -61,7 +60,7 @@ pub fn plan_flush(state: &State, except: &BTreeSet<TopicPartition>) -> Result<Fl
     let falls_behind = deliberate_bugs::makes(DeliberateBug::FlushFallsBehind);
     let mut planner = Planner {
         state,
-        has_several_runs: cluster.level >= FeatureLevel::MERGE_ROUNDS && !falls_behind,
+        has_several_runs: !falls_behind,
         bytes_left: limits::MERGED_BYTES_TARGET,
         slices_left: limits::MERGE_SLICES_MAX,
         plan: FlushPlan {
@@ -87,7 +86,7 @@ pub fn plan_flush(state: &State, except: &BTreeSet<TopicPartition>) -> Result<Fl
 
 struct Planner<'a> {
     state: &'a State,
-    /// Whether a replacement may have several parts of one partition.
+    /// False only with a deliberate bug.
     has_several_runs: bool,
     bytes_left: u64,
     slices_left: usize,

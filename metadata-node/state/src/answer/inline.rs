@@ -8,7 +8,6 @@ use carnax_core::time::Timestamp;
 
 use crate::State;
 use crate::deliberate_bugs;
-use crate::feature_level::FeatureLevel;
 use crate::log::inline::InlineMark;
 use crate::log::partition::Partition;
 
@@ -21,13 +20,12 @@ pub fn inline_mark(state: &State) -> InlineMark {
 ///
 /// Without topics that need it, the window stays closed, so that a restore does not have to skip offsets.
 pub fn new_inline_mark(state: &State) -> Option<InlineMark> {
-    let has_inline = state.feature_level().is_some_and(|level| level >= FeatureLevel::INLINE);
     let mark = inline_mark(state);
     let is_new = match state.inline_window.archived {
         None => state.topics.quorum_count > 0,
         Some(archived) => archived.offsets < mark.offsets || archived.growths < mark.growths,
     };
-    (has_inline && is_new).then_some(mark)
+    is_new.then_some(mark)
 }
 
 /// Whether segments can be appended inline, if all other conditions hold.
@@ -37,8 +35,7 @@ pub fn accepts_inline(state: &State) -> bool {
 
 /// Whether a leader with this memory should report it, because small appends are limited by that of another one.
 pub fn needs_leader_memory(state: &State, gib: u32) -> bool {
-    let is_supported = state.feature_level().is_some_and(|level| level >= FeatureLevel::INLINE_RATE);
-    is_supported && accepts_inline(state) && state.inline_rate.leader_memory_gib != gib
+    accepts_inline(state) && state.inline_rate.leader_memory_gib != gib
 }
 
 /// Whether the archive should be written at once, because half of the window is used, or because it is closed until the

@@ -155,7 +155,7 @@ pub fn list_erasures(
         }
     }
 
-    let misses_letters = state.feature_level().is_none_or(|level| level < FeatureLevel::ERASURE_OF_LETTERS);
+    let misses_letters = state.served_level() < FeatureLevel::ERASURE_OF_LETTERS;
     let queues = state.groups.queues.of_topic(&topic.name).filter(|_| misses_letters);
     let dead_letters: BTreeSet<_> =
         queues.filter_map(|queue| queue.config.dead_letter_topic.clone()).collect();

@@ -12,7 +12,6 @@ use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::Slice;
 use crate::log::segment::Moment;
 use crate::log::topic::PartitionRef;
@@ -40,7 +39,7 @@ impl Lifetimes {
         let config = &of.topic.typed;
         let retention = config.retention.filter(|_| config.cleanup_delete);
         let (Some(retention), Some(first)) = (retention, slices.first()) else { return Self::default() };
-        let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+        let level = state.served_level();
         let now = state.log_time;
         let holds = LazyCell::new(|| holds(state, of, now));
 
@@ -86,7 +85,7 @@ impl Lifetimes {
 /// The offsets from which on expired records stay, and for how long at most. Queues, tables, open transactions and a pause of
 /// deletions hold records.
 pub(super) fn holds(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Vec<(Offset, Duration)> {
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let level = state.served_level();
     let at = Moment { index: state.applied, time: state.deletion_time(now), level };
     let mut holds = state.groups.queues.holds(&state.topics, at, of.on);
     holds.push((of.partition.stable_offset().min(state.tables.held_from(of)), Duration::MAX));

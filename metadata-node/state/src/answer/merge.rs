@@ -38,7 +38,6 @@ use self::search::RunSearch;
 use self::waiting::WaitingRuns;
 use super::compact::planner::CompactionPlanner;
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::segment::{Moment, SegmentNumber};
 use crate::maintenance::job::MERGE_WORKERS_MAX;
 use crate::maintenance::retention;
@@ -100,7 +99,7 @@ impl MergePlanner {
         };
         let mut parts: Vec<MergePart> = runs.iter().map(|run| part(state, run)).collect();
         parts.sort_by_key(|part| (part.on, part.slices.first().map(|first| first.slice.base_offset)));
-        let log_starts = runs.iter().filter(|_| state.erases()).filter_map(log_start_in).collect();
+        let log_starts = runs.iter().filter_map(log_start_in).collect();
         if carnax_rpc::DELIBERATE_BUGS {
             let sources = parts.iter().flat_map(|part| &part.slices);
             let inline = sources.filter(|source| state.segments.inline().contains(source.segment));
@@ -174,7 +173,7 @@ impl MergePlanner {
 
     /// Whether the next round should be wide: it fills an object before a partition is due, or merges are far behind.
     fn is_busy(&self, state: &State, now: Timestamp) -> bool {
-        if !has_rounds(state) || self.sizes.typical(state).is_one_object {
+        if self.sizes.typical(state).is_one_object {
             return false;
         }
         let from = SegmentNumber(self.next_round);
@@ -211,7 +210,7 @@ impl MergePlanner {
 
     /// The next round, if it is due and not wide. Full rounds that are not worth an object are skipped.
     fn due_round<'a>(&mut self, state: &'a State, now: Timestamp, only_full: bool) -> Option<Round<'a>> {
-        while has_rounds(state) && self.growing.is_none() {
+        while self.growing.is_none() {
             let from = SegmentNumber(self.next_round);
             let segments = RoundSegments::first_from(state, from);
             self.next_round = growth::first_new(state, from, segments.start(), now).0;
@@ -256,7 +255,7 @@ impl MergePlanner {
 
     /// The search for runs of slices that no plan has, and that wait for no round.
     pub(super) fn search<'a>(&self, state: &'a State, now: Timestamp) -> RunSearch<'a, '_> {
-        let rounds_from = has_rounds(state).then_some(SegmentNumber(self.next_round));
+        let rounds_from = Some(SegmentNumber(self.next_round));
         let is_wide = self.growing.is_some() || !self.waiting.is_empty();
         RunSearch { state, now, claims: &self.claims, waiting: &self.waiting, rounds_from, is_wide }
     }
@@ -283,11 +282,6 @@ pub fn plan_merge(state: &State, request: &PlanMerge, now: Timestamp) -> Result<
     MergePlanner::default().plan(state, request, now)
 }
 
-/// A round may have several parts of one partition, and more parts than earlier levels accept.
-fn has_rounds(state: &State) -> bool {
-    state.feature_level() >= Some(FeatureLevel::MERGE_ROUNDS)
-}
-
 /// The log start of the partition, if the run begins below it.
 fn log_start_in(run: &Run<'_>) -> Option<(TopicPartition, Offset)> {
     let log_start = run.topic.partition(run.on.partition).ok()?.log_start;
@@ -296,7 +290,7 @@ fn log_start_in(run: &Run<'_>) -> Option<(TopicPartition, Offset)> {
 
 /// Partitions whose log start retention would move, at most `limit`.
 pub fn due_retention(state: &State, now: Timestamp, limit: usize) -> Vec<TopicPartition> {
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let level = state.served_level();
     let at = Moment { index: state.applied, time: state.deletion_time(now), level };
     let due = state.topics.partition_refs().filter(|partition| {
         let holds = || state.groups.queues.holds(&state.topics, at, partition.on);

@@ -14,7 +14,6 @@ use super::lifetimes::Lifetimes;
 use super::partitions::partitions_from;
 use super::planned;
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::{Partition, Slice};
 use crate::log::topic::{PartitionRef, Topic};
 use crate::maintenance::merge::Policy;
@@ -44,8 +43,7 @@ pub fn plan_page(state: &State, request: &PlanPage, now: Timestamp) -> Result<Pa
 /// The manifest pages that must be paged in next: the last one of each partition with key compaction. There are none while
 /// memory is scarce.
 pub fn pages_to_page_in(state: &State) -> Vec<PlannedPage> {
-    let is_possible = state.feature_level() >= Some(FeatureLevel::PAGE_IN) && state.merges_can_wait();
-    if !is_possible || state.topics.page_count == 0 {
+    if !state.merges_can_wait() || state.topics.page_count == 0 {
         return Vec::new();
     }
     let compacted = state.topics.by_id.iter().filter(|(_, topic)| topic.typed.cleanup_compact);

@@ -24,7 +24,6 @@ use super::queue::{due_dead_letters, first_scheduled};
 use super::table::{exported_topic, table_health};
 use super::work::{Pending, Work};
 use crate::State;
-use crate::feature_level::FeatureLevel;
 
 /// Partitions that are watched for retention, or for paging in. Both work in the same order, so one that is stuck stays
 /// among the first.
@@ -47,9 +46,7 @@ pub fn pending_work(state: &State, due: &DueWork, now: Timestamp, backup_start: 
         subject: Some(Subject::new(Subject::TRANSACTION, id.as_str())),
         ..Pending::new(Work::Transaction).since(known.deadline())
     }));
-    let is_wanted =
-        state.feature_level() >= Some(FeatureLevel::AUDIT) && state.settings.typed.audit_enabled != 0;
-    if is_wanted && audit_state(state) == AuditState::Unavailable {
+    if state.settings.typed.audit_enabled != 0 && audit_state(state) == AuditState::Unavailable {
         pending.push(Pending::new(Work::AuditTopic));
     }
     pending.retain(|item| item.since.is_none_or(|since| since <= now));

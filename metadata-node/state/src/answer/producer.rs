@@ -1,16 +1,13 @@
 //! Producers, fencing tokens and settings.
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{KafkaProducerId, TopicId, TopicPartition};
+use carnax_core::id::{KafkaProducerId, TopicPartition};
 use carnax_core::problem::Problem;
 use carnax_rpc::{
     AppendFound, DescribeFencingToken, DescribeProducer, FindAppend, KafkaProducerPage, ListKafkaProducers,
-    PartitionFence, ProducerDescription, SettingsDescription, UndeleteTopic,
+    PartitionFence, ProducerDescription, SettingsDescription,
 };
 
 use crate::State;
-use crate::feature_level::FeatureLevel;
-use crate::log::topic::NAMESAKES_MAX;
 use crate::producer::http::{Producer, unknown};
 
 /// Partitions of producers after which a page ends.
@@ -53,39 +50,6 @@ pub fn list_kafka_producers(
         }
     }
     Ok(KafkaProducerPage { producers, more: false })
-}
-
-/// Refuses an undeletion after which the rules below level 15 could take new Kafka batches for duplicates. It needs the full
-/// state, not a [view](State::view).
-///
-/// # Errors
-/// `feature_level_too_low`.
-pub fn check_undeletion(state: &State, request: &UndeleteTopic) -> Result<(), Problem> {
-    let UndeleteTopic { id, name, new_name } = request;
-    let (topics, producers) = (&state.topics, &state.kafka_producers);
-    let level = FeatureLevel::SEQUENCES_FOLLOW_NAMES;
-    let deletion = topics.resolve_deleted(*id, name).ok().and_then(|topic| topic.deletion);
-    let Some(deletion) = deletion.filter(|_| name == new_name && state.feature_level() < Some(level)) else {
-        return Ok(());
-    };
-
-    let may_lose_batches = |other: TopicId| match topics.get(other) {
-        // Its sequences are unknown.
-        None => other > *id && producers.writers_of(*id).next().is_some(),
-        Some(topic) => {
-            topic.deletion.is_none_or(|later| later.time >= deletion.time)
-                && producers.writers_of(*id).any(|producer| producers.has_restarted(producer, *id, other))
-        }
-    };
-    let ended = topics.ended_with_name(name).filter(|other| other != id).take(NAMESAKES_MAX);
-    if !ended.chain(topics.by_name.get(name).copied()).any(may_lose_batches) {
-        return Ok(());
-    }
-    let detail = format_args!(
-        "undeleting {name} needs feature level {level}, because a Kafka producer may have restarted its sequence in a newer topic \
-         of this name, and would lose records: run `carnax cluster upgrade`, or undelete under another name"
-    );
-    Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
 }
 
 /// Returns the fencing token of a partition.

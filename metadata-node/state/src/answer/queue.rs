@@ -30,7 +30,6 @@ pub(super) use self::uncopied::uncopied;
 use super::page_limit;
 use super::wakeup::Announcement;
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
 use crate::log::topic::Topic;
 use crate::queue::{Extent, Position, Queue, partition_of};
@@ -241,10 +240,7 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
         version: queue.version,
         topics: queue.topics.iter().map(topic).collect(),
         // Clients rely on the check of their appends if they get one.
-        default_topic: queue
-            .default_topic(name)
-            .filter(|_| state.feature_level() >= Some(FeatureLevel::ENQUEUE))
-            .cloned(),
+        default_topic: queue.default_topic(name).cloned(),
         start: queue.start,
         config: (*queue.entries).clone(),
         counts,

@@ -16,12 +16,11 @@ use carnax_rpc::{
 use super::page_limit;
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
-use crate::feature_level::FeatureLevel;
 use crate::log::page::Page;
 use crate::log::topic::{PartitionRef, Topic};
 use crate::maintenance::table::{Table, lease_duration};
 
-/// Workers of version 0.3 end the job of a paused table without erasing rows, and would take it again at once.
+/// A worker that ends the job of a paused table without erasing its rows must not get it again at once.
 const ERASURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The tables that had due work at a scan, in the order in which workers get them.
@@ -174,8 +173,7 @@ impl DueTables {
 /// Since when a table needs a new version. A paused table gets no rows.
 fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Timestamp> {
     let topic = state.topics.live(table.topic?)?;
-    let level = state.feature_level().map_or(0, |level| level.0);
-    if table.current.version.is_some_and(|version| carnax_rpc::has_former_format(version, level)) {
+    if table.current.version.is_some_and(|version| !version.file.is_protected()) {
         return Some(table.free_at.min(now));
     }
     let expiry = table.schedule.expires_from.zip(topic.typed.table.retention);
@@ -199,8 +197,7 @@ fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Time
 
 /// Since when deleted rows must leave the data files; see [`TablePlan::schedule`].
 fn purge_due_since(state: &State, table: &Table, topic: &Topic, now: Timestamp) -> Option<Timestamp> {
-    let deleted =
-        table.schedule.not_before.filter(|_| state.feature_level() >= Some(FeatureLevel::ERASURE))?;
+    let deleted = table.schedule.not_before?;
     let due = deleted.saturating_add(topic.typed.table_purge_delay(state.settings.typed.table_grace));
     (due <= now).then_some(due)
 }

@@ -5,7 +5,6 @@ pub(super) mod principals;
 use carnax_core::access::TokenHash;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 use carnax_rpc::{FindScramKeys, FindToken, ListTokens, ScramKeysFound, TokenFound, TokenPage};
 
 use super::page_limit;
@@ -20,11 +19,6 @@ pub fn list_tokens(state: &State, request: &ListTokens) -> Result<TokenPage, Pro
     let mut tokens = state.tokens.after(request.after.as_ref());
     let page = tokens.by_ref().take(limit).map(|(id, token)| token.describe(id)).collect();
     Ok(TokenPage { tokens: page, more: tokens.next().is_some() })
-}
-
-/// Whether a valid administrator token exists at a time.
-pub fn has_admin(state: &State, now: Timestamp) -> bool {
-    state.tokens.has_admin_at(now)
 }
 
 /// Whether the state already knows that a token is, or was, in the settings of a leader at this site.

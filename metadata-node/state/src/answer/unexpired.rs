@@ -8,7 +8,6 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::FindUnexpired;
 
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
 use crate::maintenance::retention::Age;
 
@@ -33,7 +32,7 @@ pub(super) fn first_unexpired(
     retention: Duration,
     time: Timestamp,
 ) -> Offset {
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let level = state.served_level();
     let has_expired = |offset: u64| {
         let age = Age::at(partition, Offset(offset), &state.segments, level);
         age.is_none_or(|age| age.expiry(retention) < time)

@@ -1,5 +1,7 @@
 //! Changes of the cluster: its nodes, feature level and settings.
 
+use std::mem;
+
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -52,29 +54,38 @@ impl Apply for command::SetVoters<'_> {
 /// The level is never lowered: older builds could not read what was written at the higher one.
 impl Apply for command::RaiseLevel<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let cluster = state.cluster_mut()?;
-        let (from, to) = (cluster.level, *self.to);
+        let from = state.cluster()?.level;
+        let to = *self.to;
         if to < from {
             let detail = format_args!("feature level is never lowered: current {from}, requested {to}");
             return Err(Problem::new(ErrorCode::Conflict, detail));
         }
-        cluster.level = to;
+        state.raise_level(at, to)?;
+        Ok(Reply::LevelRaised { from, to })
+    }
+}
+
+impl State {
+    /// Sets a level that is not lower than the current one, and migrates the rows that the new rules read differently.
+    pub(crate) fn raise_level(&mut self, at: Moment, to: FeatureLevel) -> Result<(), Problem> {
+        let from = mem::replace(&mut self.cluster_mut()?.level, to);
+
         if from < FeatureLevel::FIRST_BATCHES {
-            state.kafka_producers.note_deletion(to);
+            self.kafka_producers.note_deletion(to);
         }
         if from < FeatureLevel::SEQUENCES_FOLLOW_NAMES && to >= FeatureLevel::SEQUENCES_FOLLOW_NAMES {
             // Any topic that was deleted so far may have returned under another name.
-            state.kafka_producers.last_id_at_rename = state.kafka_producers.last_id_at_deletion();
+            self.kafka_producers.last_id_at_rename = self.kafka_producers.last_id_at_deletion();
         }
         if from < FeatureLevel::ERASURE && to >= FeatureLevel::ERASURE {
-            state.begin_erasure(at);
+            self.begin_erasure(at);
             // An upgraded cluster behaves as before, until its operator changes these.
             let entries =
                 ["audit.enabled", "topic.undelete.ms"].map(|name| (name.to_owned(), Some("0".to_owned())));
-            state.settings.alter(&AlterSettings { entries: entries.into() }).expect("the settings are valid");
+            self.settings.alter(&AlterSettings { entries: entries.into() }).expect("the settings are valid");
         }
-        state.begin_slice_limit(to);
-        Ok(Reply::LevelRaised { from, to })
+        self.begin_slice_limit(to);
+        Ok(())
     }
 }
 

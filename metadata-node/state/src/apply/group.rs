@@ -6,19 +6,14 @@ use carnax_rpc::{
 };
 
 use crate::command::{self, Apply, Outcome, Reply};
-use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::state::State;
 
 /// Whether an offset commit at `now` would succeed and change nothing but recent times, so that it needs no log entry. The
 /// caller checks the fence.
 pub fn is_commit_unchanged(state: &State, request: &CommitOffsets, now: Timestamp) -> bool {
-    // Lower levels refuse some fields of the request.
-    let Some(level) = state.feature_level().filter(|level| *level >= FeatureLevel::KAFKA_GROUP_RULES) else {
-        return false;
-    };
     let retention = state.settings.typed.group_retention;
-    state.groups.is_unchanged(&state.topics, level, now, retention, request)
+    state.groups.is_unchanged(&state.topics, state.served_level(), now, retention, request)
         && !state.is_held_by_mirror(request)
 }
 

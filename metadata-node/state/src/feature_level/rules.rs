@@ -1,5 +1,7 @@
-//! The level from which each rule applies. Code compares levels with these names, and with a release only where the version of a
-//! program matters.
+//! The level from which each rule applies, up to the [floor](FeatureLevel::FLOOR).
+//!
+//! Only stored entries and snapshots can be below these levels, so only the code that replays them may name one. Other crates
+//! cannot, and the tidy test checks the queries and the hints.
 
 use super::FeatureLevel;
 
@@ -178,13 +180,4 @@ impl FeatureLevel {
     pub(crate) const DAMAGED_SWEEPS: Self = Self::V0_7;
     /// A reset also forgets the deaths in a removed topic that it adds again.
     pub(crate) const RESET_FORGETS_RESUMED_DEATHS: Self = Self::V0_7;
-
-    /// A token can have the grant `alter` on groups.
-    pub(crate) const ALTER_ON_GROUPS: Self = Self::V0_8;
-    /// Nodes refuse callers that prove neither a certificate nor the server key.
-    pub const SERVER_KEY: Self = Self::V0_8;
-    /// An erasure of keys also covers the dead letters and error texts of their jobs.
-    pub(crate) const ERASURE_OF_LETTERS: Self = Self::V0_8;
-    /// Retention counts from the append of a record, whatever its timestamp.
-    pub(crate) const AGE_FROM_APPEND: Self = Self::V0_8;
 }

@@ -15,7 +15,6 @@ mod batch;
 pub(crate) mod ids;
 mod linked;
 mod partitions;
-mod restarts;
 mod sequences;
 
 use std::collections::BTreeSet;

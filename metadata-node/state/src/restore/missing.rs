@@ -11,7 +11,6 @@ use carnax_core::topic::TopicName;
 use carnax_rpc::{MissingObject, MissingRecords, TableVersion};
 
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::page::Page;
 use crate::log::partition::Partition;
 use crate::log::segment::Moment;
@@ -138,9 +137,5 @@ fn partition_mut(state: &mut State, on: TopicPartition) -> Option<&mut Partition
 }
 
 pub(super) fn now(state: &State) -> Moment {
-    Moment {
-        index: state.applied,
-        time: state.log_time,
-        level: state.feature_level().unwrap_or(FeatureLevel::V0_3),
-    }
+    Moment { index: state.applied, time: state.log_time, level: state.served_level() }
 }

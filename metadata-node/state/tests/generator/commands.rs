@@ -16,6 +16,7 @@ use carnax_metadata_state::{Command, FeatureLevel};
 
 use crate::draw::{Draw, parse};
 use crate::random::Random;
+use crate::released_proposer::proposed_at;
 use crate::scenario::{Feature, Scenario};
 
 /// A row of the table of generators.
@@ -182,12 +183,13 @@ impl Mix {
             && draw.uses(Feature::Queues, 40)
             && let Some(command) = queues::copy_step(draw)
         {
-            return proposed(draw, command);
+            return proposed_at(command, draw.level);
         }
         loop {
             let point = draw.within(1..=self.0.last().unwrap().0);
             let (_, generator) = self.0[self.0.partition_point(|(sum, _)| *sum < point)];
-            let Some(command) = (generator.generate)(draw).map(|command| proposed(draw, command)) else {
+            let Some(command) = (generator.generate)(draw).map(|command| proposed_at(command, draw.level))
+            else {
                 continue;
             };
             if command.level() <= draw.level || draw.chance(5) {
@@ -210,10 +212,5 @@ pub(crate) fn first(draw: &Draw) -> Vec<Command> {
     if draw.scenario.has(Feature::Queues) {
         commands.push(queues::first(draw));
     }
-    commands.into_iter().map(|command| proposed(draw, command)).collect()
-}
-
-fn proposed(draw: &Draw, mut command: Command) -> Command {
-    command.drop_newer_hints(draw.level);
-    command.stored_at(draw.level)
+    commands.into_iter().map(|command| proposed_at(command, draw.level)).collect()
 }

@@ -29,6 +29,7 @@ mod identity;
 mod jobs;
 mod random;
 mod records;
+mod released_proposer;
 mod run;
 mod scenario;
 mod shrink;

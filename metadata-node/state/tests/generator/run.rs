@@ -212,7 +212,10 @@ impl<'a> Run<'a> {
         let begin = if is_planned { restore::take_over } else { restore::begin };
         let new =
             NewCluster { cluster, incarnation, voters_wanted: 1, address: "node-1:1".to_owned(), disk: 1 };
-        let nodes = [&mut self.state, &mut self.twin].map(|state| begin(state, &new));
+        let nodes = [&mut self.state, &mut self.twin].map(|state| {
+            restore::raise_to_floor(state)?;
+            begin(state, &new)
+        });
         require(nodes[0].is_ok() && nodes[0] == nodes[1], "a restore failed", || format!("{nodes:?}"))?;
         if is_planned {
             restore::change_site(&mut self.state);

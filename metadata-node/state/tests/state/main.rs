@@ -21,6 +21,8 @@ mod producers;
 mod queues;
 mod record_lifecycle;
 mod registry;
+#[path = "../generator/released_proposer.rs"]
+mod released_proposer;
 mod restore;
 mod support;
 mod tails;

@@ -16,6 +16,7 @@ use carnax_rpc::{
 };
 
 use crate::formats::golden_files::cluster_with_maintenance;
+use crate::released_proposer::proposed_at;
 use crate::support::{Cluster, START, code, read_snapshot, snapshot_bytes};
 
 pub(crate) fn token(id: u128) -> Token {
@@ -97,17 +98,16 @@ fn ids(cluster: &Cluster) -> Vec<TokenId> {
 fn the_keys_for_scram_are_stored_from_level_12_on_and_survive_changes_and_snapshots() {
     let admin = token(1);
     let keys = ScramKeys::of(&admin);
-    let create = CreateToken { keys: Some(keys.clone()), ..request(&admin, vec![Grant::admin()]) };
-    for (level, expected) in
-        [(FeatureLevel(11), None), (FeatureLevel::V0_3, Some(keys.clone())), (FeatureLevel::V0_4, Some(keys))]
-    {
+    let create = CreateToken { keys: Some(keys), ..request(&admin, vec![Grant::admin()]) };
+    for level in [FeatureLevel::V0_3, FeatureLevel::CURRENT] {
         let mut cluster = Cluster::of_level(level);
-        let mut command = Command::CreateToken(create.clone());
-        command.drop_newer_hints(level);
-        cluster.apply(command.stored_at(level)).unwrap();
+        cluster.apply(proposed_at(Command::CreateToken(create.clone()), level)).unwrap();
         alter(&mut cluster, admin.id(), |change| change.description = Some("other".to_owned())).unwrap();
         let state = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();
-        assert_eq!(answer::find_scram_keys(&state, &FindScramKeys { id: admin.id().clone() }).keys, expected);
+        assert_eq!(
+            answer::find_scram_keys(&state, &FindScramKeys { id: admin.id().clone() }).keys,
+            create.keys
+        );
     }
 }
 

@@ -19,8 +19,7 @@ use super::{CompactionCandidate, compaction_candidate, is_overdue, plan_round};
 use crate::State;
 use crate::answer::key_erasure::{due_erasures, plan_erasure};
 use crate::answer::partitions::partitions_from;
-use crate::feature_level::FeatureLevel;
-use crate::maintenance::job::workers_max;
+use crate::maintenance::job::MERGE_WORKERS_MAX;
 
 /// The rounds of a plan.
 const ROUNDS_MAX: usize = limits::MERGE_ROUND_PARTS_MAX;
@@ -76,7 +75,7 @@ struct Draft {
 }
 
 impl CompactionPlanner {
-    /// Plans the next rounds. The request ends the previous task of its lease.
+    /// Plans the next rounds. The request ends the previous task of its lease. A plan without a lease claims nothing.
     ///
     /// # Errors
     /// `unavailable` before the bootstrap.
@@ -90,13 +89,11 @@ impl CompactionPlanner {
         self.release_ended(state, now);
         self.bytes_max = request.bytes_max;
 
-        let shares_objects =
-            request.lease.is_some() && state.feature_level() >= Some(FeatureLevel::MERGE_ROUNDS);
+        let draft = Draft::new(request.bytes_max.unwrap_or(0));
         let rounds = match request.lease {
-            None => Vec::from_iter(self.next_round(state, request.after, now)),
+            None => self.fill(state, draft, &request.damaged, now),
             Some(lease) if is_valid(state, lease, now) => {
                 self.tasks.remove(&lease);
-                let draft = Draft::new(request.bytes_max.filter(|_| shares_objects).unwrap_or(0));
                 let rounds = self.fill(state, draft, &request.damaged, now);
                 if !rounds.is_empty() {
                     self.tasks.insert(lease, Task::Rounds(rounds.iter().map(Claim::of).collect()));
@@ -112,7 +109,7 @@ impl CompactionPlanner {
             incarnation,
             round: rounds.next(),
             further_rounds: rounds.collect(),
-            object_bytes_max: shares_objects.then_some(state.settings.typed.merge_bytes),
+            object_bytes_max: Some(state.settings.typed.merge_bytes),
         })
     }
 
@@ -150,22 +147,7 @@ impl CompactionPlanner {
         let erasure_waits = !self.is_erasing() && due_erasures(state, now).next().is_some();
         let waiting = bytes.div_ceil(plan_bytes) + u64::from(erasure_waits);
 
-        let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
-        (self.tasks.len() as u64 + waiting).min(workers_max(JobKind::CompactKeys, level) as u64)
-    }
-
-    /// The round for a worker up to version 0.5, which is the only one at its level. It ends its job when it meets a damaged
-    /// partition again, so it gets all partitions in one order.
-    fn next_round(
-        &mut self,
-        state: &State,
-        after: Option<TopicPartition>,
-        now: Timestamp,
-    ) -> Option<CompactionRound> {
-        let round = partitions_from(state, after.or_else(|| self.last_of(state, Class::Other)))
-            .find_map(|partition| plan_round(state, &compaction_candidate(state, partition, now)?))?;
-        self.after.insert(Class::Other, round.on);
-        Some(round)
+        (self.tasks.len() as u64 + waiting).min(MERGE_WORKERS_MAX as u64)
     }
 
     /// Returns the rounds of a plan, in order of partitions. Overdue partitions come first, but not twice in a row: they could fill

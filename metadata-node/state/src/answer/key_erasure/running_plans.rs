@@ -24,8 +24,7 @@ impl RunningPlans {
     /// Notes a request for a plan, which must be made from this state or a later one.
     pub fn note_request(&mut self, state: &State, kind: JobKind, lease: Option<LogIndex>, now: Timestamp) {
         let holders: Vec<LogIndex> = state.jobs.holders(kind, now).map(|holder| holder.id).collect();
-        // Workers up to version 0.5 name no lease for key compaction, but are alone at their level.
-        if let Some(lease) = lease.or(holders.first().copied().filter(|_| holders.len() == 1)) {
+        if let Some(lease) = lease {
             self.0.insert((kind, lease), now);
         }
         self.0.retain(|(of, lease), _| *of != kind || holders.binary_search(lease).is_ok());

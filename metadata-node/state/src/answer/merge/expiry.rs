@@ -10,7 +10,6 @@ use carnax_core::time::Timestamp;
 use crate::State;
 use crate::answer::lifetimes::holds;
 use crate::answer::unexpired::first_unexpired;
-use crate::feature_level::FeatureLevel;
 use crate::log::topic::PartitionRef;
 use crate::maintenance::retention::Age;
 
@@ -38,7 +37,7 @@ pub(super) fn first_lasting(state: &State, of: PartitionRef<'_>, now: Timestamp)
 /// The first offset that only a hold keeps. A queue or table that keeps up holds records too, but none that have expired.
 fn first_held(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Offset {
     let (config, partition) = (&of.topic.typed, of.partition);
-    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let level = state.served_level();
     let has_expired = |offset: &Offset| {
         let age = || Age::at(partition, *offset, &state.segments, level);
         config.retention.is_some_and(|retention| age().is_some_and(|age| age.expiry(retention) < now))

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
@@ -19,7 +18,6 @@ use carnax_rpc::{
 use super::schedule;
 use crate::State;
 use crate::answer::plan_fetch;
-use crate::feature_level::FeatureLevel;
 use crate::queue::{CopyKind, Extent, Outlook, Queue, Room, Scope, check_receive, partition_of};
 
 /// A reply gets no further plans when they have this many inline bytes.
@@ -52,9 +50,6 @@ fn finds_work(
     request: &ReceiveMessages,
     now: Timestamp,
 ) -> bool {
-    if !takes_turns(state) {
-        return ready_at(state, queue, scope).is_some_and(|ready| ready <= now);
-    }
     let room = room(state, queue);
     let outlook = outlook(state, queue, &room, now);
     let allowed = if queue.is_halted() { 0 } else { outlook.allowed(request.max_messages) };
@@ -111,7 +106,7 @@ pub fn received(
             .collect();
     }
     let millis = |ready: Timestamp| u64::try_from(ready.since(now).as_millis()).unwrap_or(u64::MAX);
-    if count == 0 && takes_turns(state) {
+    if count == 0 {
         let room = room(state, queue);
         let outlook = outlook(state, queue, &room, now);
         let full = outlook.first_full(&scope).filter(|_| outlook.allowed(1) > 0);
@@ -120,18 +115,6 @@ pub fn received(
         // Frontends count it as a fault of the cluster, which one partition at its share is not.
         let is_full = full.is_some_and(|on| room.is_nearly_full(on)) && reply.due_in_ms != Some(0);
         reply.refusal = is_full.then(|| too_many_unfinished(state, &room));
-    } else if count == 0 {
-        let times = || queue.scheduled_partitions(&scope).map(|(_, block)| block.earliest());
-        reply.due_in_ms = ready_at(state, queue, &scope)
-            .into_iter()
-            .chain(times().find(|time| *time > now))
-            .min()
-            .map(millis);
-        let room = room(state, queue);
-        let due = queue.scheduled_partitions(&scope).take_while(|(_, block)| block.earliest() <= now);
-        let is_full =
-            due.map(|(on, _)| on).chain(first_with_new(state, queue, &scope)).any(|on| room.of(on) == 0);
-        reply.refusal = (is_full && reply.due_in_ms != Some(0)).then(|| too_many_unfinished(state, &room));
     }
     reply
 }
@@ -201,46 +184,15 @@ pub fn dead_letters(state: &State, name: &GroupName, lease: LeaseId) -> Option<D
     (!ranges.is_empty()).then(|| DeadLetters { queue: name.clone(), topic, ranges, errors })
 }
 
-fn takes_turns(state: &State) -> bool {
-    state.feature_level().unwrap_or(FeatureLevel::CURRENT) >= FeatureLevel::PARTITION_TURNS
-}
-
 pub(super) fn outlook<'a>(state: &'a State, queue: &'a Queue, room: &'a Room, now: Timestamp) -> Outlook<'a> {
-    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
+    let level = state.served_level();
     Outlook { queue, topics: &state.topics, marks: &state.groups.queues.marks, room, now, level }
 }
 
 pub(super) fn room(state: &State, queue: &Queue) -> Room {
-    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
+    let level = state.served_level();
     let free = state.groups.queues.room(queue, state.settings.typed.queue_unfinished_max, level);
     Room::new(queue, free, level)
-}
-
-/// A partition of the highest priority that has new messages.
-fn first_with_new(state: &State, queue: &Queue, scope: &Scope) -> Option<TopicPartition> {
-    queue.new_by_priority(&state.topics, scope, LeaseId(0), 1).pop()
-}
-
-/// Below level 16: from when on a receive without settlements and keys changes the state.
-fn ready_at(state: &State, queue: &Queue, scope: &Scope) -> Option<Timestamp> {
-    if queue.is_halted() {
-        return None;
-    }
-    let room = room(state, queue);
-    let takes_new = queue.config.order != QueueOrder::Key;
-    if takes_new && first_with_new(state, queue, scope).is_some_and(|on| room.of(on) > 0) {
-        return Some(Timestamp::MIN);
-    }
-    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
-    let mut scheduled = None;
-    for (_, block) in queue.scheduled_partitions(scope).filter(|(on, _)| room.of(*on) > 0) {
-        let known = block.first().map(|first| first.time);
-        scheduled = scheduled.into_iter().chain(known.or_else(|| queue.overdue_from(block, level))).min();
-        if known.is_some() {
-            break;
-        }
-    }
-    queue.due_partitions(scope, 1).first().map(|(due, _)| *due).into_iter().chain(scheduled).min()
 }
 
 /// The messages of a lease with their deliveries. Adjacent runs are joined if the caller cannot tell them apart.
@@ -270,17 +222,11 @@ fn read_ahead(
 ) -> Vec<MessageRange> {
     let mut room = room(state, queue);
     let mut left = limits::READ_AHEAD_MAX as u64;
-    let mut each = left;
-    let partitions = if takes_turns(state) {
-        let outlook = outlook(state, queue, &room, now);
-        let allowed = outlook.allowed(request.max_messages);
-        let partitions =
-            queue.first_in_line(scope, now, limits::READ_AHEAD_MAX, |on| outlook.needs_keys(on, allowed));
-        each = (left / partitions.len().max(1) as u64).max(allowed).max(PARTITION_KEYS_MIN);
-        partitions
-    } else {
-        queue.new_by_priority(&state.topics, scope, request.lease, limits::READ_AHEAD_MAX)
-    };
+    let outlook = outlook(state, queue, &room, now);
+    let allowed = outlook.allowed(request.max_messages);
+    let partitions =
+        queue.first_in_line(scope, now, limits::READ_AHEAD_MAX, |on| outlook.needs_keys(on, allowed));
+    let each = (left / partitions.len().max(1) as u64).max(allowed).max(PARTITION_KEYS_MIN);
 
     let mut ranges = Vec::new();
     for on in partitions {

@@ -20,7 +20,6 @@ use super::schedule;
 use super::soonest::{self, Due};
 use crate::State;
 use crate::answer::page_limit;
-use crate::feature_level::FeatureLevel;
 use crate::queue::{CopyKind, Extent, Fate, Move, Place, Queue, Run, check_ids, partition_of, range_of};
 
 /// Finds the messages in a range. Each function returns its first parts in order: more than a page, or all.
@@ -105,7 +104,8 @@ pub fn find_messages(
 /// # Errors
 /// `queue_not_found`.
 pub fn find_once_key(state: &State, request: &FindOnceKey, now: Timestamp) -> Result<OnceKeyFound, Problem> {
-    let (queues, level) = (&state.groups.queues, state.feature_level().unwrap_or(FeatureLevel::CURRENT));
+    let queues = &state.groups.queues;
+    let level = state.served_level();
     let topics = queues.get(&request.queue)?.topics.iter().filter(|(name, _)| request.topics.contains(name));
     let jobs = topics.filter_map(|(_, topic)| {
         let topic = (*topic)?;
@@ -124,7 +124,8 @@ pub fn find_once_records(
     request: &FindOnceRecords,
     now: Timestamp,
 ) -> Result<OnceRecordsFound, Problem> {
-    let (queues, level) = (&state.groups.queues, state.feature_level().unwrap_or(FeatureLevel::CURRENT));
+    let queues = &state.groups.queues;
+    let level = state.served_level();
     let holder = |lost: &[MessageId]| state.once_holder(level, now, (request.topic, request.digest), lost);
     let Some(job) = holder(&[]).map(|first| first.id(request.topic)) else {
         return Ok(OnceRecordsFound { job: None, records: Vec::new() });

@@ -75,7 +75,7 @@ pub(super) fn unread(
     let rank = queue.ranks();
     partitions.sort_by_key(|on| rank(*on));
 
-    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
+    let level = state.served_level();
     let needs_times = move |block: &&ScheduleBlock| {
         block.first().is_none() && queue.overdue_from(block, level).is_none_or(|time| time > now)
     };

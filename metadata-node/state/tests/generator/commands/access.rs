@@ -18,6 +18,7 @@ use carnax_rpc::{
 };
 
 use crate::draw::Draw;
+use crate::released_proposer::wrapped;
 
 /// Derived once, because that is slow. The state does not compare them with the secret.
 static KEYS: LazyLock<ScramKeys> = LazyLock::new(|| ScramKeys::of(&Token::from_random(1, [1, 0])));
@@ -62,7 +63,7 @@ pub(crate) fn create_token(draw: &Draw) -> Option<Command> {
 
 pub(crate) fn create_scram_token(draw: &Draw) -> Option<Command> {
     let token = CreateToken { keys: Some(KEYS.clone()), ..new_token(draw) };
-    Some(Command::CreateToken(token).stored_at(FeatureLevel::V0_3))
+    Some(wrapped(Command::CreateToken(token)))
 }
 
 pub(crate) fn configure_token(draw: &Draw) -> Option<Command> {

@@ -22,6 +22,7 @@ use carnax_rpc::{
 use super::{mirrors, queues, transactions};
 use crate::draw::{Draw, parse};
 use crate::identity::{job_at, source_of};
+use crate::released_proposer::wrapped;
 use crate::scenario::Feature;
 
 const RECORD_BYTES: u64 = 5;
@@ -56,7 +57,7 @@ pub(crate) fn commit(draw: &Draw) -> Option<Command> {
 }
 
 pub(crate) fn commit_extended(draw: &Draw) -> Option<Command> {
-    let command = commit(draw)?.stored_at(FeatureLevel::V0_3);
+    let command = wrapped(commit(draw)?);
     matches!(command, Command::CommitExtendedSegments(_)).then_some(command)
 }
 

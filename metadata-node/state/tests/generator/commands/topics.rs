@@ -2,13 +2,14 @@
 
 use carnax_core::id::TopicId;
 use carnax_core::topic::{ConfigEntries, TopicName};
-use carnax_metadata_state::{Command, FeatureLevel, answer};
+use carnax_metadata_state::{Command, answer};
 use carnax_rpc::{
     AlterTopic, CheckedKeys, CreateTopic, DeleteTopic, DeleteWakeup, NoteCheckedKeys, PurgeTopic, PutWakeup,
     SetFencingToken, TokenNow, TrimPartition, UndeleteTopic, audit_topic_id,
 };
 
 use crate::draw::{Draw, TOPICS, parse};
+use crate::released_proposer::wrapped;
 use crate::scenario::Feature;
 
 /// Name, level and values.
@@ -140,7 +141,7 @@ pub(crate) fn put_wakeup(draw: &Draw) -> Option<Command> {
 
 pub(crate) fn put_queue_wakeup(draw: &Draw) -> Option<Command> {
     let request = PutWakeup { for_queue: Some(draw.queue()?), ..wakeup(draw)? };
-    Some(Command::PutWakeup(request).stored_at(FeatureLevel::V0_3))
+    Some(wrapped(Command::PutWakeup(request)))
 }
 
 pub(crate) fn delete_wakeup(draw: &Draw) -> Option<Command> {

@@ -2,7 +2,7 @@
 
 use carnax_core::name::MemberId;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{FeatureLevel, is_commit_unchanged};
+use carnax_metadata_state::is_commit_unchanged;
 
 use super::*;
 use crate::writer::alter_settings;
@@ -17,8 +17,8 @@ impl Cluster {
 }
 
 /// A cluster at the start of a period, whose only member has just made the returned commit.
-fn committed(level: FeatureLevel) -> (Cluster, CommitOffsets) {
-    let mut cluster = Cluster::of_level(level);
+fn committed() -> (Cluster, CommitOffsets) {
+    let mut cluster = Cluster::new();
     cluster.now += PERIOD - cluster.now % PERIOD;
     let topic = cluster.create("flights", 1, 3);
     cluster.append(topic, 0, 10);
@@ -39,7 +39,7 @@ fn with_first(request: &CommitOffsets, change: impl FnOnce(&mut OffsetCommit)) -
 
 #[test]
 fn a_commit_is_unchanged_exactly_if_it_is_accepted_and_stores_nothing() {
-    let (cluster, same) = committed(FeatureLevel::CURRENT);
+    let (cluster, same) = committed();
     let member = |id: &str, epoch: u32| Some((id.parse::<MemberId>().unwrap(), epoch));
     let cases = [
         (true, same.clone()),
@@ -75,7 +75,7 @@ fn a_commit_is_unchanged_exactly_if_it_is_accepted_and_stores_nothing() {
 
 #[test]
 fn a_repeated_commit_goes_to_the_log_if_it_would_now_be_refused() {
-    let (mut cluster, request) = committed(FeatureLevel::CURRENT);
+    let (mut cluster, request) = committed();
     cluster.leave("a", None).unwrap();
     assert!(!cluster.is_unchanged(&request));
 
@@ -83,14 +83,11 @@ fn a_repeated_commit_goes_to_the_log_if_it_would_now_be_refused() {
     assert!(cluster.is_unchanged(&without_member));
     cluster.delete("flights").unwrap();
     assert!(!cluster.is_unchanged(&without_member));
-
-    let (cluster, request) = committed(FeatureLevel(7));
-    assert!(!cluster.is_unchanged(&CommitOffsets { past_end: true, ..request }));
 }
 
 #[test]
 fn each_offset_is_renewed_in_each_period_and_after_a_hundredth_of_its_retention() {
-    let (mut cluster, request) = committed(FeatureLevel::CURRENT);
+    let (mut cluster, request) = committed();
     cluster.now += PERIOD - 1;
     assert!(cluster.is_unchanged(&request));
     cluster.now += 1;

@@ -1,6 +1,5 @@
 //! Batches without links across restores, deletions and undeletions. The state passes through a snapshot before each batch.
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, KafkaProducerId};
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, Entry, FeatureLevel, answer};
@@ -71,12 +70,6 @@ impl Client {
     pub(super) fn replace(&mut self) {
         self.writer.cluster.delete("t").unwrap();
         self.apply(undelete("t", topic_id(1), "t"));
-    }
-
-    /// Why a node would not propose to undelete topic 1.
-    fn refusal(&self, new_name: &str) -> Option<ErrorCode> {
-        let Command::UndeleteTopic(request) = undelete("t", topic_id(1), new_name) else { unreachable!() };
-        answer::check_undeletion(&self.writer.cluster.state, &request).err().map(|problem| problem.code)
     }
 
     pub(super) fn apply(&mut self, command: Command) {
@@ -186,26 +179,6 @@ fn a_restart_without_a_trace_in_the_replaced_topic_loses_no_batch_of_the_same_si
 }
 
 #[test]
-fn below_level_15_a_replacement_is_refused_if_it_could_lose_batches() {
-    let refused = Some(ErrorCode::FeatureLevelTooLow);
-    let (old, new) = (FeatureLevel::V0_5, FeatureLevel::CURRENT);
-    for (level, epoch, first, expected) in
-        [(old, 0, 0, refused), (old, 0, 9, None), (old, 1, 0, None), (new, 0, 0, None)]
-    {
-        let mut client = Client::new(level, 9);
-        client.recreate();
-        assert_eq!(client.refusal("t"), None);
-        client.epoch = epoch;
-        assert_eq!(client.send(2, [first]), ["accepted 0"]);
-        assert_eq!(client.refusal("t"), expected, "before the newer topic is deleted");
-        client.writer.cluster.delete("t").unwrap();
-        assert_eq!([client.refusal("t"), client.refusal("old")], [expected, None]);
-        client.apply(purge("t", topic_id(2)));
-        assert_eq!(client.refusal("t"), refused.filter(|_| level == old));
-    }
-}
-
-#[test]
 fn a_restore_after_a_replacement_does_not_turn_a_new_batch_into_a_retry() {
     let mut client = Client::new(FeatureLevel::CURRENT, 2);
     client.recreate();
@@ -256,6 +229,4 @@ fn level_14_decides_as_released() {
     assert_eq!(client.send(2, [0]), ["accepted 0"]);
     client.replace();
     assert_eq!(client.send(1, [1]), ["duplicate 1"]);
-    client.restore();
-    assert_eq!(client.send(1, [2]), ["accepted 3"]);
 }

@@ -115,8 +115,6 @@ fn a_delayed_request_is_refused_if_its_idempotency_key_may_have_expired() {
     let segment = writer.cluster.segment(9);
     request.segments.push(SegmentCommit { segment, size: 100, units: vec![arrived_at(1)], content: None });
     assert_eq!(command.level(), FeatureLevel(7));
-    command.drop_newer_hints(LEVEL_6);
-    assert_eq!(command.level(), FeatureLevel(1), "the arrival time is removed");
 }
 
 #[test]

@@ -174,11 +174,9 @@ fn one_topic_leaves_slices_to_the_others() {
 }
 
 #[test]
-fn tokens_are_removed_from_the_commands_of_earlier_levels() {
-    for mut command in golden_entry().commands.into_iter().skip(1) {
+fn commands_with_a_token_need_level_13() {
+    for command in golden_entry().commands.into_iter().skip(1) {
         assert_eq!(command.level(), FeatureLevel::V0_4);
-        command.drop_newer_hints(FeatureLevel::V0_3);
-        assert!(command.level() <= FeatureLevel::V0_3, "{command:?}");
     }
 }
 

@@ -261,9 +261,6 @@ fn key_compaction_waits_for_the_export_and_stays_on_until_a_drop() {
     fixture.cluster.apply(Command::FinishCompaction(finish)).unwrap();
     fixture.append(0, 10);
     assert_eq!((round_end(&fixture), fixture.plan().partitions[0].clean_until), (None, Offset(20)));
-    let schedule = TableSchedule { needs_compaction: true, ..TableSchedule::default() };
-    fixture.commit(CommitTable { schedule, ..fixture.request(&[25, 0]) }).unwrap();
-    assert_eq!(round_end(&fixture), Some(30), "despite the interval, the ratio and the end of the slice");
 
     fixture.cluster.now += 10 * MINUTE;
     fixture.alter("table.mode", Some("off")).unwrap();

@@ -13,6 +13,7 @@ use carnax_rpc::{
 use super::administration::{join, reset, wakeup};
 use super::tenants::{ADMIN, sent_by, with_tokens};
 use super::{WITH_DEAD_LETTERS, Workers, acknowledging, name, on, put, range, settlement};
+use crate::released_proposer::wrapped;
 use crate::support::{Cluster, INCARNATION, START, code, segment, slice, topic_id};
 use crate::writer::{alter_settings, at};
 
@@ -173,7 +174,7 @@ fn every_command_of_queues_needs_level_12() {
 }
 
 #[test]
-fn current_commands_are_stored_as_in_the_golden_entries_until_level_13() {
+fn the_wrappers_of_level_12_lose_nothing_and_their_content_needs_level_13() {
     let mut compared = 0;
     for stored in [entry().commands, crate::transactions::formats::golden_entry().commands].concat() {
         let current = match stored.clone() {
@@ -182,8 +183,7 @@ fn current_commands_are_stored_as_in_the_golden_entries_until_level_13() {
             _ => continue,
         };
         assert_eq!(current.level(), FeatureLevel::V0_4);
-        assert_eq!(current.clone().stored_at(FeatureLevel::V0_4), current);
-        assert_eq!(current.stored_at(FeatureLevel::V0_3), stored);
+        assert_eq!(wrapped(current), stored);
         compared += 1;
     }
     assert_eq!(compared, 3);

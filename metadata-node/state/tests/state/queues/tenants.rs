@@ -14,6 +14,7 @@ use carnax_rpc::{
 
 use super::administration::{join, named, reset};
 use super::{WITH_DEAD_LETTERS, Workers, leased, name, on, put, range, settlement};
+use crate::released_proposer::proposed_at;
 use crate::support::{reason, topic_ref};
 use crate::tokens::{request, token};
 
@@ -55,9 +56,7 @@ pub(super) fn sent_by(id: u128, command: Command) -> Command {
 
 impl Workers {
     fn apply_as(&mut self, id: u128, command: Command) -> Outcome {
-        let mut command = sent_by(id, command);
-        command.drop_newer_hints(self.writer.cluster.level);
-        self.apply(command)
+        self.apply(proposed_at(sent_by(id, command), self.writer.cluster.level))
     }
 
     /// Creates a queue, and leases all that it allows; returns the number of messages.

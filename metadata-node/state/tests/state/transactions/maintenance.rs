@@ -246,8 +246,8 @@ fn key_compaction_is_not_due_for_the_tombstones_of_a_hole() {
 #[test]
 fn tombstones_stay_while_deletions_are_paused() {
     let mut fixture = Fixture::with_config(&[("cleanup.policy", "compact"), ("delete.retention.ms", "1000")]);
-    fixture.cluster.apply(Command::RaiseLevel { to: FeatureLevel::DELETION_PAUSE }).unwrap();
-    fixture.cluster.level = FeatureLevel::DELETION_PAUSE;
+    fixture.cluster.apply(Command::RaiseLevel { to: FeatureLevel::V0_6 }).unwrap();
+    fixture.cluster.level = FeatureLevel::V0_6;
     fixture.write("ppp", false);
     let round = fixture.compaction().unwrap();
     fixture.finish_compaction(&round, 3).unwrap();

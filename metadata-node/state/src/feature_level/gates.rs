@@ -1,0 +1,30 @@
+//! The rules above the [floor](FeatureLevel::FLOOR): the only ones that a serving cluster can lack.
+//!
+//! When the floor reaches a gate, the build fails. Move the constant to `rules.rs` if `apply` uses it, and delete all its other
+//! uses.
+
+use super::FeatureLevel;
+
+macro_rules! gates {
+    ($($(#[$doc:meta])* $name:ident = $level:ident;)*) => {
+        impl FeatureLevel {
+            $($(#[$doc])* pub const $name: Self = Self::$level;)*
+        }
+
+        $(const _: () = assert!(
+            FeatureLevel::$name.0 > FeatureLevel::FLOOR.0,
+            concat!(stringify!($name), " applies at every served level: delete its checks outside `apply`"),
+        );)*
+    };
+}
+
+gates! {
+    /// A token can have the grant `alter` on groups.
+    ALTER_ON_GROUPS = V0_8;
+    /// Nodes refuse callers that prove neither a certificate nor the server key.
+    SERVER_KEY = V0_8;
+    /// An erasure of keys also covers the dead letters and error texts of their jobs.
+    ERASURE_OF_LETTERS = V0_8;
+    /// Retention counts from the append of a record, whatever its timestamp.
+    AGE_FROM_APPEND = V0_8;
+}
