@@ -61,10 +61,11 @@ def main() -> None:
 
         running.replace_servers()
         tables.export(PLAIN)
-        wait_for("upgrade", lambda: running.cluster.attempt("cluster", "upgrade").returncode == 0)
+        running.start_worker()
         wait_for("new versions of idle tables", tables.are_protected)
         tables.check()
 
+        wait_for("upgrade", lambda: running.cluster.attempt("cluster", "upgrade").returncode == 0)
         tables.rows[KEYED][0]["name"] = "changed"
         running.append(KEYED, [{"key": "0", "value": tables.rows[KEYED][0]}])
         for _ in range(SMALL_EXPORTS):

@@ -50,12 +50,19 @@ class Deployment:
         return json.loads(self.cluster.carnax("--output", "json", *arguments))
 
     def replace_servers(self) -> None:
-        """Restarts the servers of a release with the current programs."""
-        for server in self.cluster.servers:
+        """Stops all servers of a release, and starts the current ones except for the worker. From 0.6 or older, no rolling upgrade is possible."""
+        for server in reversed(self.cluster.servers):
             server.stop()
             server.program = self.programs / server.program.name
+
+        serving = [*self.cluster.nodes, *self.frontends]
+        for server in serving:
             server.start()
+        for server in serving:
             server.wait_until_ready()
+
+    def start_worker(self) -> None:
+        self.worker.start()
         self.cluster.wait_until_healthy()
 
     def token(self, topics: str) -> str:

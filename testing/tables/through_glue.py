@@ -117,8 +117,10 @@ class Scenario:
     def upgrade(self) -> str:
         cluster = self.running.cluster
         self.running.replace_servers()
-        assert cluster.attempt("table", "publish", f"--glue-database={DATABASE}").returncode and not self.versions(), "an old file is published"
-        wait_for("upgrade", lambda: cluster.attempt("cluster", "upgrade").returncode == 0)
+        refused = cluster.attempt("table", "publish", f"--glue-database={DATABASE}")
+        assert refused.returncode and "format of version 0.5" in refused.stderr and not self.versions(), f"an old file is published: {refused}"
+
+        self.running.start_worker()
         # No request loads a table before it is published.
         wait_for("new metadata files", lambda: cluster.attempt("table", "publish", f"--glue-database={DATABASE}").returncode == 0)
         assert self.versions().keys() == {ENTRIES[topic] for topic in self.numbers}, self.versions()

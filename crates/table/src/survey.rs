@@ -71,11 +71,7 @@ impl Survey {
             replaced: (columns.stage == Stage::Restarted).then(BTreeSet::new),
             types: ByType::new(),
             key_types: ByType::new(),
-            tallies: Tallies {
-                by_field,
-                positions: Positions::default(),
-                new_fields: 0,
-            },
+            tallies: Tallies { by_field, positions: Positions::default(), new_fields: 0 },
             record_bytes: 0,
             pins: pins.to_vec(),
         };
@@ -125,8 +121,7 @@ impl Survey {
                 }
                 let was_undecided = column.is_undecided();
                 tally.apply(column);
-                column.notes.unwraps |=
-                    was_undecided && !column.is_undecided() && column.is_text();
+                column.notes.unwraps |= was_undecided && !column.is_undecided() && column.is_text();
             }
         }
         self.apply_pins();

@@ -140,12 +140,12 @@ impl Table {
         let mut metadata: Metadata = serde_json::from_slice(file).map_err(Error::invalid)?;
         metadata.restore_backdated_times();
         metadata.properties.retain(|key, _| key != GC_KEY && key != DATA_PATH_KEY);
-        let progress = [PROGRESS_KEY, PROGRESS_V1_KEY].iter().find_map(|key| metadata.properties.remove(*key));
+        let progress =
+            [PROGRESS_KEY, PROGRESS_V1_KEY].iter().find_map(|key| metadata.properties.remove(*key));
         let progress = progress.ok_or_else(|| Error::invalid(format!("metadata without {PROGRESS_KEY}")))?;
         let lineage = metadata.properties.remove(LINEAGE_KEY).map(|lineage| serde_json::from_str(&lineage));
         let lineage = lineage.transpose().map_err(Error::invalid)?;
-        let progress =
-            Progress { lineage, ..serde_json::from_str(&progress).map_err(Error::invalid)? };
+        let progress = Progress { lineage, ..serde_json::from_str(&progress).map_err(Error::invalid)? };
         let schema =
             metadata.schemas.last_mut().ok_or_else(|| Error::invalid("metadata without a schema"))?;
         if let Some(history) = metadata.properties.remove(HISTORY_KEY) {

@@ -294,8 +294,14 @@ impl Version {
         for entries in groups.flat_map(|group| group.chunks(MANIFEST_FILES_MAX)) {
             self.table.metadata.add_spec(partitioning(&entries[0]));
             let schema = serde_json::json!(self.table.metadata.schema());
-            let file =
-                manifest::encode(self.table.location(), origin, &schema, entries, are_removed, Layout::WithSizes);
+            let file = manifest::encode(
+                self.table.location(),
+                origin,
+                &schema,
+                entries,
+                are_removed,
+                Layout::WithSizes,
+            );
             let added = entries.iter().filter(|entry| entry.origin == origin);
             let added: Totals = added.map(|entry| entry.file.contents.totals).sum();
             let path = new_path();

@@ -16,9 +16,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::lease_renewal::renew_until_lost;
-use super::{
-    JOB_TIME_MAX, JobTotals, Maintenance, MaintenanceError, StopCheck, delete_many,
-};
+use super::{JOB_TIME_MAX, JobTotals, Maintenance, MaintenanceError, StopCheck, delete_many};
 
 /// How long a process that stops tries to release its table.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -69,8 +69,7 @@ class Judge:
             except duckdb.Error as error:
                 rows = str(error)
             description = self.deployment.describe(seed.topic)
-            # Version 0.4 reports nothing.
-            condition = description.get("condition", {"state": "complete", "causes": []})
+            condition = description["condition"]
             # On a busy machine, an export can take longer than a query waits.
             is_late = isinstance(rows, str) and "503" in rows.replace(seed.topic, "") and condition["state"] != "stopped"
             if not is_late or time.monotonic() > deadline:

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_schema::{Type, Value};
 use carnax_table::{
-    Change, Columns, Commit, Content, Deletes, OffsetRange, Record, Rules, Run, Survey, Table, Writer,
-    data_files, listed_manifests,
+    Change, Columns, Commit, Content, Deletes, OffsetRange, Record, Run, Survey, Table, Writer, data_files,
+    listed_manifests, listed_runs,
 };
 use parquet::file::reader::SerializedFileReader;
 use parquet::record::Field;
@@ -34,7 +34,7 @@ impl Bucket {
     }
 
     pub(crate) fn survey(&self, records: &[Record<'_>]) -> Columns {
-        let mut survey = Survey::new(self.table.columns(), Rules::default());
+        let mut survey = Survey::new(self.table.columns(), &[]);
         records.iter().for_each(|record| survey.add(record));
         survey.finish()
     }
@@ -70,6 +70,14 @@ impl Bucket {
         self
     }
 
+    /// Gives the table the value columns of a metadata file that a release has written.
+    pub(crate) fn with_stored_columns(mut self, fields: &[serde_json::Value]) -> Self {
+        let mut file: serde_json::Value = serde_json::from_slice(&self.table.to_json()).expect("JSON");
+        file["schemas"][0]["fields"].as_array_mut().expect("a list").extend_from_slice(fields);
+        self.table = Table::parse(file.to_string().as_bytes()).expect("valid columns");
+        self
+    }
+
     /// The next merge, with its run from `log`.
     pub(crate) fn merge(&mut self, log: &[Record<'_>]) -> Option<Change> {
         let merge = self.table.next_merge()?;
@@ -84,26 +92,26 @@ impl Bucket {
 
     pub(crate) fn commit(&mut self, change: &Change) {
         self.now_ms += STEP_MS;
-        let complete_at_ms =
-            matches!(change, Change::Append { .. } | Change::Rewrite { .. }).then_some(self.now_ms);
+        let complete_at_ms = matches!(change, Change::Append { .. }).then_some(self.now_ms);
         let appended_ms = complete_at_ms.map(|now_ms| [now_ms - 4_000, now_ms - 2_000]);
-        let commit = Commit {
-            now_ms: self.now_ms,
-            grace_ms: GRACE_MS,
-            keeps_older_snapshots: true,
-            complete_at_ms,
-            appended_ms,
-        };
+        let commit = Commit { now_ms: self.now_ms, grace_ms: GRACE_MS, complete_at_ms, appended_ms };
         let read: Vec<_> =
             self.table.manifests_for(change).iter().map(|path| self.files[path].clone()).collect();
-        let mut ids = self.files.len()..;
-        let mut new_id = || ids.next().expect("endless").to_string();
+        let step = (self.now_ms - CREATED_MS) / STEP_MS;
+        let mut ids = 0..;
+        let mut new_id = || format!("{step}-{}", ids.next().expect("endless"));
         let version = self
             .table
             .apply(change, &Deletes::default(), &read, commit, &mut new_id)
             .expect("a valid change");
         self.files.extend(version.files);
         self.table = version.table;
+    }
+
+    /// The runs of the current snapshot.
+    pub(crate) fn runs(&self) -> Vec<Run> {
+        let manifests = self.table.manifests();
+        manifests.iter().flat_map(|path| listed_runs(&self.files[path]).expect("a manifest")).collect()
     }
 
     /// The data files that a reader finds from the metadata file.

@@ -3,7 +3,7 @@
 use carnax_schema::Decoded;
 use carnax_table::{
     Cast, Change, Columns, Content, PartitionedWriter, Partitioning, Pin, Reader, Reason, Record, Rewrite,
-    Rules, Run, Source, Survey, Unwrapper, Writer, listed_runs,
+    Source, Survey, Unwrapper, Writer,
 };
 use serde_json::{Value, json};
 
@@ -11,12 +11,12 @@ use crate::bucket::{Bucket, record};
 
 pub(crate) struct Database {
     pub bucket: Bucket,
-    pub rules: Rules,
+    pub pins: Vec<Pin>,
 }
 
 impl Database {
     pub(crate) fn new() -> Self {
-        Self { bucket: Bucket::new(), rules: Rules::default() }
+        Self { bucket: Bucket::new(), pins: Vec::new() }
     }
 
     /// Exports values, after the rewrite that they need.
@@ -35,7 +35,7 @@ impl Database {
     }
 
     pub(crate) fn pin(&mut self, column: &str, kind: &str) -> &mut Self {
-        self.rules.pins = Vec::from_iter(Pin::new(column, kind, None));
+        self.pins = Vec::from_iter(Pin::new(column, kind, None));
         self
     }
 
@@ -59,7 +59,7 @@ impl Database {
     }
 
     pub(crate) fn survey(&self, records: &[Record<'_>]) -> Columns {
-        let mut survey = Survey::new(self.bucket.table.columns(), self.rules.clone());
+        let mut survey = Survey::new(self.bucket.table.columns(), &self.pins);
         records.iter().for_each(|record| survey.add(record));
         survey.finish()
     }
@@ -68,10 +68,7 @@ impl Database {
         let table = self.bucket.table.clone();
         let rewrite: &Rewrite = table.rewrite().expect("it has started");
         let cast = Cast::new(&table, rewrite);
-        let manifests = table.manifests();
-        let stored =
-            manifests.iter().flat_map(|path| listed_runs(&self.bucket.files[path]).expect("a manifest"));
-        let removed: Vec<Run> = stored.collect();
+        let removed = self.bucket.runs();
         let mut writer = PartitionedWriter::new(&cast.columns, Partitioning::None);
         for run in &removed {
             let file = Reader::open(run, self.bucket.files[run.path()].clone()).expect("a valid file");

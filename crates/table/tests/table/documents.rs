@@ -3,6 +3,7 @@
 use carnax_table::{Capture, Changes, EventReader, KeyKind, Operation, Record, Unwrapper};
 use serde_json::json;
 
+use crate::bucket::Bucket;
 use crate::database::Database;
 
 /// Debezium's insert of each document.
@@ -96,9 +97,10 @@ fn a_column_that_becomes_text_has_no_wrappers() {
 fn a_text_column_of_version_0_4_keeps_its_wrappers_until_it_gets_a_type() {
     let events = documents(&[r#"{"id": {"$oid": "ab"},"at": {"$date": 1}}"#]);
     let old = || {
-        let mut database = Database::new();
-        database.rules.keeps_wrappers = true;
-        database.export(&events).rules.keeps_wrappers = false;
+        let text = |id, name| json!({"id": id, "name": name, "required": false, "type": "string", "carnax": {"inferred-from": "values"}});
+        let bucket = Bucket::new().with_stored_columns(&[text(11, "id"), text(12, "at")]);
+        let mut database = Database { bucket, ..Database::new() };
+        database.export(&events);
         database
     };
     let mut database = old();

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use carnax_schema::{Type, Value};
-use carnax_table::Change;
 use carnax_table::limits::COLUMN_DEPTH_MAX;
+use carnax_table::{Change, Reason};
 use serde_json::json;
 
 use crate::bucket::{Bucket, decoded, object, plain, struct_of};
@@ -64,7 +64,8 @@ fn pyiceberg_and_duckdb_read_each_kind_of_version_and_skip_files_by_bounds() {
     expect(&bucket, "true", &[7, 8], 2);
     let columns = bucket.table.columns().clone();
     let runs = vec![bucket.write(&columns, &log[5..6], Vec::new())];
-    bucket.commit(&Change::Rewrite { columns, partitions: vec![0], runs });
+    let removed = bucket.runs();
+    bucket.commit(&Change::Replace { columns, removed, runs, reason: Reason::Export });
     expect(&bucket, "true", &[5], 1);
 
     bucket.restart();

@@ -13,7 +13,6 @@ const INTERVAL_MS: i64 = 60_000;
 struct Polled {
     table: Table,
     now_ms: i64,
-    keeps_older_snapshots: bool,
     /// The time of the commit of each snapshot, whose sequence number is its position plus one.
     commits: Vec<i64>,
 }
@@ -21,12 +20,12 @@ struct Polled {
 impl Polled {
     fn new() -> Self {
         let table = Table::new("s3://bucket/tables/1", 1, CREATED_MS).standalone("t");
-        Self { table, now_ms: CREATED_MS, keeps_older_snapshots: true, commits: Vec::new() }
+        Self { table, now_ms: CREATED_MS, commits: Vec::new() }
     }
 
     fn commit(&mut self, change: &Change) {
-        let Self { now_ms, keeps_older_snapshots, .. } = *self;
-        let commit = Commit { now_ms, grace_ms: GRACE_MS, keeps_older_snapshots, ..Commit::default() };
+        let now_ms = self.now_ms;
+        let commit = Commit { now_ms, grace_ms: GRACE_MS, ..Commit::default() };
         let version = self.table.apply(change, &Deletes::default(), &[], commit, &mut || now_ms.to_string());
         self.table = version.unwrap().table;
     }
@@ -101,11 +100,4 @@ fn an_erasure_drops_all_snapshots_before_a_gap() {
     });
     let positions: Vec<_> = polled.listed(0).into_iter().map(|(_, position)| position).collect();
     assert_eq!(positions, Vec::from_iter(295 - SNAPSHOTS_MAX..295));
-}
-
-#[test]
-fn below_level_16_the_snapshots_have_no_gap() {
-    let mut polled = Polled { keeps_older_snapshots: false, ..Polled::new() };
-    polled.export(300, 1_000);
-    assert_eq!(polled.listed(0).len(), SNAPSHOTS_MAX);
 }

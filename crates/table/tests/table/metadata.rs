@@ -21,12 +21,12 @@ fn a_snapshot_has_the_time_of_its_last_change_unless_a_running_query_needs_it() 
         let metadata =
             bucket.table.for_readers(bucket.now_ms, GRACE_MS, query_start_ms.map(|ms| CREATED_MS + ms));
         let log = metadata["snapshot-log"].as_array().unwrap();
-        assert_eq!(metadata["last-updated-ms"], log[3]["timestamp-ms"]);
+        assert_eq!(metadata["last-updated-ms"], log[4]["timestamp-ms"]);
         log.iter().map(|entry| entry["timestamp-ms"].as_i64().unwrap() - CREATED_MS).collect()
     };
-    assert_eq!(times(None), [8_000, 18_000, 30_000, 38_000]);
-    assert_eq!(times(Some(37_000)), [8_000, 18_000, 30_000, 37_000]);
-    assert_eq!(times(Some(25_000)), [8_000, 18_000, 25_000, 31_001]);
+    assert_eq!(times(None), [8_000, 18_000, 30_000, 30_001, 38_000]);
+    assert_eq!(times(Some(37_000)), [8_000, 18_000, 30_000, 30_001, 37_000]);
+    assert_eq!(times(Some(25_000)), [8_000, 18_000, 24_999, 25_000, 31_001]);
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_standalone_file_has_exact_times_and_the_catalog_can_still_backdate_them() {
         let entries = file[list].as_array().unwrap().iter();
         entries.map(|entry| entry["timestamp-ms"].as_i64().unwrap() - CREATED_MS).collect()
     };
-    assert_eq!(times(&bucket.table, "snapshots"), [0, 11_001, 21_001], "as version 0.5 needs them");
+    assert_eq!(times(&bucket.table, "snapshots"), [0, 11_001, 21_001], "backdated");
 
     let standalone = bucket.table.clone().standalone("t");
     for list in ["snapshots", "snapshot-log"] {
@@ -63,9 +63,19 @@ fn a_manifest_is_moved_to_the_same_bytes_after_the_table_has_changed() {
         table.relocate_manifest("s3://standby/tables/1", &path, &original, Vec::new()).unwrap()
     };
     let first = moved(bucket.table.clone());
-    bucket.table = bucket.table.clone().with_column_sizes(true);
     bucket.append(&log[1..]);
     assert_eq!(moved(bucket.table), first);
+}
+
+#[test]
+fn a_manifest_without_the_sizes_of_columns_is_moved_in_its_own_layout() {
+    let original = include_bytes!("../../golden/v1.manifest.avro");
+    let mut table = Table::parse(include_bytes!("../../golden/v1.metadata.json")).unwrap();
+    let path = table.manifests().remove(0);
+    let (_, moved) =
+        table.relocate_manifest("s3://standby/tables/1", &path, original, Vec::new()).unwrap().remove(0);
+    assert!(String::from_utf8_lossy(&moved).contains("carnax.files.v1"));
+    assert_eq!(listed_runs(&moved).unwrap(), listed_runs(original).unwrap());
 }
 
 #[test]
@@ -111,18 +121,14 @@ fn append_part(bucket: &mut Bucket, records: &[Record<'_>]) {
 fn a_dropped_column_leaves_all_schemas_and_manifests_and_its_id_is_not_used_again() {
     let values = values(&[r#"{"x":1}"#, r#"{"x":2,"ada@example":1}"#, r#"{"y":3}"#]);
     let (log, mut bucket) = (plain(&values), Bucket::new());
-    bucket.table = bucket.table.clone().with_column_sizes(true);
     bucket.append(&log[..1]).append(&log[1..2]);
     assert!(bucket.table.erasable_columns(&mut |_| false).is_empty());
     assert_eq!(bucket.table.erasable_columns(&mut |field| field == "ada@example").len(), 1);
-    let runs = |bucket: &Bucket| -> Vec<_> {
-        bucket.table.manifests().iter().flat_map(|path| listed_runs(&bucket.files[path]).unwrap()).collect()
-    };
-    let (columns, removed) = (bucket.table.columns().clone(), runs(&bucket).split_off(1));
+    let (columns, removed) = (bucket.table.columns().clone(), bucket.runs().split_off(1));
     bucket.commit(&Change::Replace { columns, removed, runs: Vec::new(), reason: Reason::Erasure });
 
     let mut empty = bucket.table.erasable_columns(&mut |_| false);
-    empty.retain(|id| runs(&bucket).iter().all(|run| run.fills(*id) == Some(false)));
+    empty.retain(|id| bucket.runs().iter().all(|run| run.fills(*id) == Some(false)));
     assert_eq!(empty.len(), 1);
     bucket.table = bucket.table.without_columns(&empty);
     let (columns, reason) = (bucket.table.columns().clone(), Reason::DroppedColumns);

@@ -4,7 +4,7 @@
 
 use carnax_table::{
     Capture, Change, Changes, Confirmation, ConfirmationRefusal, Content, EventReader, KeyKind, OlderValues,
-    PartitionState, Record, Rules, SourceInfo, Survey, Unwrapper,
+    PartitionState, Record, SourceInfo, Survey, Unwrapper,
 };
 use serde_json::{Value, json};
 
@@ -219,7 +219,7 @@ impl Source {
             let is_applied = changes.apply(&event).unwrap();
             let capture = changes.capture.unwrap();
 
-            let mut survey = Survey::new(capture.columns(), Rules::default());
+            let mut survey = Survey::new(capture.columns(), &[]);
             if is_applied {
                 survey.add(&record);
             }

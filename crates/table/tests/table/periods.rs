@@ -21,7 +21,7 @@ fn export(bucket: &mut Bucket, times: impl IntoIterator<Item = i64>) -> Vec<u64>
     let files = writer.finish(&mut || ids.next().expect("endless").to_string(), &[]).expect("files");
     let runs: Vec<_> = files.into_iter().map(|(run, _)| run).collect();
     let rows = runs.iter().map(|run| run.totals().rows).collect();
-    bucket.table = bucket.table.clone().upgraded(Partitioning::Hour);
+    bucket.table = bucket.table.clone().with_partitioning(Partitioning::Hour);
     bucket.commit(&Change::Append { columns, runs, skipped: 0 });
     rows
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use carnax_schema::{Decoded, Format, Meaning, Schema, Type, Value};
 use carnax_table::limits::{COLUMN_DEPTH_MAX, COLUMNS_MAX, ROW_CELLS_MAX};
-use carnax_table::{Change, Content, Record, Rules, Survey, Unwrapper};
+use carnax_table::{Change, Content, Record, Unwrapper};
 use serde_json::json;
 
 use crate::bucket::{Bucket, decoded, object, plain, record, struct_of};
@@ -46,12 +46,11 @@ fn plain_json_changes_no_declared_type() {
 }
 
 #[test]
-fn columns_that_version_0_3_could_fill_keep_the_stored_form_of_logical_types() {
+fn columns_of_version_0_3_keep_the_stored_form_of_logical_types() {
     let kind = Arc::new(Type::Logical { meaning: Meaning::Date, stored: Type::Int.into() });
-    let (log, mut bucket) = (decoded(&kind, &[Value::Int(7)]), Bucket::new());
-    let mut survey = Survey::new(bucket.table.columns(), Rules { is_upgrading: true, ..Rules::default() });
-    survey.add(&Record { type_name: "Day", schema_id: Some(1), ..log[0] });
-    bucket.commit(&Change::Append { columns: survey.finish(), runs: Vec::new(), skipped: 0 });
+    let log = decoded(&kind, &[Value::Int(7)]);
+    let column = json!({"id": 11, "name": "value", "required": false, "type": "int"});
+    let mut bucket = Bucket::new().with_stored_columns(&[column]);
     assert_eq!(bucket.append(&log).types(), ["value int"]);
     assert_eq!(bucket.column("value"), ["7"]);
     assert_eq!(bucket.restart().append(&log).types(), ["value date"]);

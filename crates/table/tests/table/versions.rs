@@ -7,7 +7,8 @@ use std::sync::Arc;
 use carnax_schema::{Type, Value};
 use carnax_table::limits::{HISTORY_INTERVALS, MANIFEST_FILES_MAX, SCHEMAS_MAX, SNAPSHOTS_MAX};
 use carnax_table::{
-    Change, Columns, Commit, Content, Deletes, Error, Record, Table, data_files, listed_manifests,
+    Change, Columns, Commit, Content, Deletes, Error, Reason, Record, Run, Table, data_files,
+    listed_manifests,
 };
 
 use crate::bucket::{Bucket, CREATED_MS, GRACE_MS, STEP_MS, decoded, plain, record};
@@ -122,21 +123,20 @@ fn expired_rows_do_not_return_in_a_merge() {
 }
 
 #[test]
-fn a_rewrite_replaces_only_its_partitions_and_combines_manifests() {
-    let rewrite = |bucket: &mut Bucket, partitions: Vec<u32>, offset: Option<u64>| {
+fn a_replacement_removes_only_its_files_and_combines_manifests() {
+    let replace = |bucket: &mut Bucket, removed: Vec<Run>, offsets: &[u64]| {
         let columns = Columns::default();
-        let rows = |partition| offset.map(|offset| Record { partition, offset, ..Record::default() });
-        let runs = partitions
-            .iter()
-            .map(|index| bucket.write(&columns, rows(*index).as_slice(), Vec::new()))
-            .collect();
-        bucket.commit(&Change::Rewrite { columns, partitions, runs });
+        let row = |offset: &u64| [Record { offset: *offset, ..Record::default() }];
+        let runs = offsets.iter().map(|offset| bucket.write(&columns, &row(offset), Vec::new())).collect();
+        bucket.commit(&Change::Replace { columns, removed, runs, reason: Reason::Compaction });
         bucket.table.manifests().len()
     };
     let mut bucket = Bucket::new();
-    assert_eq!(rewrite(&mut bucket, (0..).take(MANIFEST_FILES_MAX + 1).collect(), Some(0)), 2);
-    assert_eq!(rewrite(&mut bucket, vec![3], None), 2);
-    assert_eq!(rewrite(&mut bucket, vec![5, 700], Some(1)), 1);
+    assert_eq!(replace(&mut bucket, Vec::new(), &vec![0; MANIFEST_FILES_MAX + 1]), 2);
+
+    let runs = bucket.runs();
+    assert_eq!(replace(&mut bucket, runs[3..4].to_vec(), &[]), 1);
+    assert_eq!(replace(&mut bucket, runs[5..7].to_vec(), &[1, 1]), 1);
     assert_eq!(offsets(&bucket), [vec![0; MANIFEST_FILES_MAX - 2], vec![1; 2]].concat());
 }
 
@@ -152,8 +152,8 @@ fn a_snapshot_starts_when_its_parent_may_lack_a_record() {
     bucket.append(&log[..1]).append(&log[1..2]);
     (0..2).for_each(|_| bucket.commit(&Change::Expire { before_ms: 0 }));
     bucket.append(&log[2..]);
-    assert_eq!(times(&bucket, 0), [0, 11_001, 19_001, 19_002, 41_001]);
-    assert_eq!(times(&bucket, GRACE_MS - 1), [19_002, 41_001]);
+    assert_eq!(times(&bucket, 0), [0, 11_001, 19_001, 19_002, 19_003, 19_004, 41_001]);
+    assert_eq!(times(&bucket, GRACE_MS - 1), [19_004, 41_001]);
     assert_eq!(times(&bucket, GRACE_MS), [41_001]);
     assert_eq!(bucket.table.committed_ms(), Some(bucket.now_ms));
     assert_eq!(times(bucket.restart().append(&log), 0), [0]);
@@ -175,7 +175,8 @@ const MANIFEST: &[u8] = include_bytes!("../../golden/v1.manifest.avro");
 fn files_of_version_1_can_be_read_and_changed() {
     let table = Table::parse(METADATA).unwrap();
     let json = |file: &[u8]| serde_json::from_slice::<serde_json::Value>(file).unwrap();
-    assert_eq!(json(&table.to_json()), json(METADATA));
+    let renamed = String::from_utf8_lossy(METADATA).replace("carnax.export.v1", "carnax.export.v2");
+    assert_eq!(json(&table.to_json()), json(renamed.as_bytes()));
     assert_eq!(listed_manifests(LIST).unwrap(), table.manifests());
     assert_eq!(data_files(MANIFEST).unwrap(), ["data/0.parquet"]);
     let next = table.apply(

@@ -98,10 +98,8 @@ impl Tables {
     ) -> Result<Outcome, Problem> {
         let id = plan.table.id;
         let Progress { offsets, restart, returns_to, mut schedule, deletions } = progress;
-        let is_export = matches!(
-            change,
-            Change::Append { .. } | Change::Replace { reason: Reason::Export, .. }
-        );
+        let is_export =
+            matches!(change, Change::Append { .. } | Change::Replace { reason: Reason::Export, .. });
         let is_complete = is_export && offsets == plan.offsets(|partition| partition.stable);
         let complete_at = is_complete.then_some(plan.log_time);
 
@@ -194,8 +192,7 @@ impl Tables {
     fn count(&self, change: &Change) {
         let metrics = &self.metrics.tables;
         match change {
-            Change::Append { runs, .. }
-            | Change::Replace { runs, reason: Reason::Export, .. } => {
+            Change::Append { runs, .. } | Change::Replace { runs, reason: Reason::Export, .. } => {
                 metrics.exports.inc();
                 metrics.rows.inc_by(runs.iter().map(|run| run.totals().rows).sum());
                 metrics.error_rows.inc_by(runs.iter().map(|run| run.totals().errors).sum());

@@ -52,8 +52,7 @@ impl Tables {
         };
         let Some((change, progress)) = written else { return Ok(false) };
         // A stop is stored once, so that an export that fails again makes no version.
-        let is_new_stop =
-            pending_stop(&table, &progress.offsets).is_none();
+        let is_new_stop = pending_stop(&table, &progress.offsets).is_none();
         let stop = converter.damage.as_ref().filter(|_| is_new_stop).map(Damage::stop);
         if converter.damage.is_none() || progress.has_moved(plan) {
             if stop.is_some() {

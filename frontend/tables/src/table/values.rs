@@ -75,11 +75,9 @@ impl<'a> ValueSchemas<'a> {
             planned_at: plan.log_time,
             is_raw,
             is_cdc: plan.is_cdc,
-            has_key_prefixes: !is_raw
-                && (plan.is_cdc || registry.has_key_subject(topic).await?),
+            has_key_prefixes: !is_raw && (plan.is_cdc || registry.has_key_subject(topic).await?),
             unwraps_payloads: plan.is_cdc || !columns.has_wrapped_payloads(),
-            latest: latest
-                .map(|latest| latest.schema),
+            latest: latest.map(|latest| latest.schema),
             unwrapper: Unwrapper::default(),
             ids: BTreeSet::new(),
             resolved: Resolved::default(),

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::{Fault, ObjectStore, Verb};
 use serde_json::json;
 
 use super::reader::{
-    append, column, configure, describe, get, load, numbers, put, rows, start_with_table,
-    start_with_table_at, stored_numbers, sweep, trim, work_after,
+    append, column, configure, describe, get, load, numbers, put, rows, start_with_table, stored_numbers,
+    sweep, trim, work_after,
 };
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::{Frontend, wait_until};
@@ -203,7 +202,7 @@ async fn a_row_that_is_deleted_during_a_purge_does_not_return() {
 }
 
 /// With the partition as the seed of their hash, many of these keys collide.
-async fn put_similar_keys(frontend: &Frontend, partition: i64, added: i64) {
+pub(super) async fn put_similar_keys(frontend: &Frontend, partition: i64, added: i64) {
     let record = |n: i64| {
         let value = json!({"n": added + partition * 100 + n}).to_string();
         json!({"partition": partition, "key": format!("{}000{}", n / 10, n % 10), "value": value})
@@ -225,92 +224,4 @@ async fn similar_keys_of_different_partitions_have_their_own_rows() {
     put(&frontend, "10001", None).await;
     sweep(&frontend).await;
     assert_eq!(numbers(&frontend).await, Vec::from_iter((100..300).filter(|n| *n != 211)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_table_with_the_former_hash_goes_on_and_is_uncertain_until_its_rebuild() {
-    let frontend = start_with_table_at(FeatureLevel::V0_6, json!({"cleanup.policy": "compact"})).await;
-    frontend.metadata.report_level(14);
-    put_similar_keys(&frontend, 0, 0).await;
-    load(&frontend).await;
-    put_similar_keys(&frontend, 1, 0).await;
-    assert!(numbers(&frontend).await.len() < 200, "as in version 0.5");
-    let cause = describe(&frontend).await["condition"]["causes"][0].clone();
-    assert_eq!(cause["kind"], "confused_keys");
-    assert!(cause["repair"].as_str().unwrap().starts_with("run `carnax cluster upgrade`"), "{cause}");
-    let listed = frontend.get("/v1/tables").await.ok()["tables"][0].clone();
-    assert_eq!(json!([listed["state"], listed["needs_repair"]]), json!(["uncertain", false]));
-
-    frontend.metadata.report_level(15);
-    assert_eq!(describe(&frontend).await["condition"]["causes"][0]["kind"], "confused_keys");
-    for added in [200, 400] {
-        put_similar_keys(&frontend, 0, added).await;
-        assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(added..added + 100)));
-        work_after(&frontend, Duration::ZERO).await;
-        assert_eq!(describe(&frontend).await["condition"]["state"], "uncertain");
-    }
-    assert_eq!(frontend.get("/v1/tables").await.ok()["tables"][0]["state"], "uncertain");
-
-    assert!(frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.status.is_success());
-    assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(400..500)));
-    assert_eq!(describe(&frontend).await["condition"]["state"], "complete");
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_owner_of_a_table_with_long_keys_can_accept_them() {
-    let frontend = start_with_table(json!({"cleanup.policy": "compact"})).await;
-    let accept = async || frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await;
-    frontend.metadata.report_level(14);
-    put(&frontend, &"a".repeat(36), Some(1)).await;
-    load(&frontend).await;
-    assert_eq!(describe(&frontend).await["condition"]["causes"][0]["kind"], "confused_keys");
-
-    frontend.metadata.report_level(16);
-    accept().await.ok();
-    put(&frontend, &"b".repeat(36), Some(2)).await;
-    work_after(&frontend, Duration::ZERO).await;
-    assert_eq!(numbers(&frontend).await, [1, 2]);
-    assert_eq!(describe(&frontend).await["condition"]["state"], "complete");
-    assert_eq!(frontend.get("/v1/tables").await.ok()["tables"][0]["state"], "complete");
-    accept().await.problem("conflict");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_worker_replaces_the_former_key_indexes_before_it_exports() {
-    let frontend = start_with_table_at(
-        FeatureLevel::V0_6,
-        json!({"cleanup.policy": "compact", "table.interval.ms": "60000"}),
-    )
-    .await;
-    frontend.metadata.report_level(14);
-    put(&frontend, "a", Some(1)).await;
-    put(&frontend, "b", Some(2)).await;
-    let former = load(&frontend).await.into_iter().find(|key| key.ends_with(".parquet")).unwrap();
-
-    frontend.metadata.report_level(15);
-    put(&frontend, "a", Some(3)).await;
-    work_after(&frontend, MINUTE * 2).await;
-    assert_eq!(describe(&frontend).await["files"], 3, "the copy, the new row, and a deletion in the copy");
-    assert!(!load(&frontend).await.contains(&former));
-    assert_eq!(numbers(&frontend).await, [2, 3]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_table_gets_delete_files_and_key_indexes_only_after_the_upgrade() {
-    let frontend = start_with_table_at(FeatureLevel(13), json!({"cleanup.policy": "compact"})).await;
-    for (level, key, n, rows, files) in [
-        (12, "a", 1, &[1_i64][..], 1),
-        (12, "b", 2, &[1, 2], 1),
-        (12, "a", 3, &[2, 3], 1),
-        (13, "b", 4, &[3, 4], 3),
-    ] {
-        frontend.metadata.report_level(level);
-        put(&frontend, key, Some(n)).await;
-        assert_eq!(numbers(&frontend).await, rows);
-        assert_eq!(describe(&frontend).await["files"], files);
-    }
-    work_after(&frontend, Duration::ZERO).await;
-    assert_eq!(describe(&frontend).await["files"], 2);
-    put(&frontend, "a", None).await;
-    assert_eq!(numbers(&frontend).await, [4]);
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::{FaultStore, GetRange, MemoryStore, ObjectStore};
 use carnax_table::Table;
 use http::StatusCode;
@@ -23,14 +22,9 @@ pub const GRACE: Duration = Duration::from_secs(60 * 60);
 const STORE: &str = "memory://test/";
 
 /// Starts a frontend with the topic `t`, which has two partitions and a table with columns.
-pub async fn start_with_table(config: Value) -> Frontend {
-    start_with_table_at(FeatureLevel::CURRENT, config).await
-}
-
-/// The same in a cluster of an earlier release.
-pub async fn start_with_table_at(level: FeatureLevel, mut config: Value) -> Frontend {
+pub async fn start_with_table(mut config: Value) -> Frontend {
     let store = Arc::new(FaultStore::new(MemoryStore::new()));
-    let frontend = start_on_cluster(FakeMetadata::start_at(level).await, store, |_| {}).await;
+    let frontend = start_on_cluster(FakeMetadata::start().await, store, |_| {}).await;
     config["table.mode"] = "columns".into();
     create(&frontend, "t", config).await;
     frontend
@@ -90,10 +84,15 @@ pub async fn stored_files(frontend: &Frontend) -> BTreeSet<String> {
     keys(&frontend.store).await.into_iter().filter(|key| key.starts_with("tables/")).collect()
 }
 
+/// The key of a file. The table of a [sample](super::sample) keeps the URL of the folder in which it was written.
+fn key(url: &str) -> String {
+    let in_sample = || Some(url.strip_prefix("file://")?.split_once("/objects/")?.1);
+    url.strip_prefix(STORE).or_else(in_sample).unwrap().to_owned()
+}
+
 /// Loads the table, and returns the keys of all files that a reader needs.
 pub async fn load(frontend: &Frontend) -> BTreeSet<String> {
     let loaded = frontend.get(LOAD).await.ok();
-    let key = |url: &str| url.strip_prefix(STORE).unwrap().to_owned();
     let metadata = key(loaded["metadata-location"].as_str().unwrap());
     let table = Table::parse(&get(frontend, &metadata).await).unwrap();
     let in_folder = |path: String| key(&format!("{}/{path}", table.location()));
@@ -116,18 +115,18 @@ pub async fn rows_in(frontend: &Frontend, files: &BTreeSet<String>) -> Vec<Value
     visible.map(|(_, row)| row).collect()
 }
 
-/// The URL of a data file, and a position in it.
+/// The key of a data file, and a position in it.
 type Place = (String, i64);
 
 async fn read_files(frontend: &Frontend, files: &BTreeSet<String>) -> (Vec<(Place, Value)>, BTreeSet<Place>) {
     let (mut rows, mut deletes) = (Vec::new(), BTreeSet::new());
-    for key in files.iter().filter(|key| key.ends_with(".parquet")) {
-        let file = SerializedFileReader::new(get(frontend, key).await).unwrap();
+    for file_key in files.iter().filter(|key| key.ends_with(".parquet")) {
+        let file = SerializedFileReader::new(get(frontend, file_key).await).unwrap();
         for (position, row) in (0..).zip(file.get_row_iter(None).unwrap()) {
             let row = object(&row.unwrap());
             match row["file_path"].as_str().zip(row["pos"].as_i64()) {
-                Some((url, position)) => _ = deletes.insert((url.to_owned(), position)),
-                None => rows.push(((format!("{STORE}{key}"), position), row)),
+                Some((url, position)) => _ = deletes.insert((key(url), position)),
+                None => rows.push(((file_key.clone(), position), row)),
             }
         }
     }

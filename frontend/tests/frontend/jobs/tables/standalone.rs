@@ -1,14 +1,13 @@
-//! Goal: the stored metadata file is right for an engine that never asks the catalog, also after an upgrade and in an idle table.
+//! Goal: the stored metadata file is right for an engine that never asks the catalog, also in an idle table.
 
 use std::time::Duration;
 
-use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::{Failure, Fault, Verb};
 use serde_json::{Value, json};
 
 use super::reader::{
-    GRACE, LOAD, append, append_numbers, configure, describe, get, load, numbers, put, start_with_table,
-    start_with_table_at, stored_files, stored_numbers, sweep, trim, work_after,
+    GRACE, append, append_numbers, describe, get, load, start_with_table, stored_files, sweep, trim,
+    work_after,
 };
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::Frontend;
@@ -20,91 +19,25 @@ fn key(url: &Value) -> &str {
 }
 
 /// The name and the content of the current metadata file. This causes no export.
-async fn stored(frontend: &Frontend) -> (String, Value) {
+pub(super) async fn stored(frontend: &Frontend) -> (String, Value) {
     let table = describe(frontend).await;
     let key = key(&table["metadata_location"]);
     (key.rsplit_once('/').unwrap().1.to_owned(), serde_json::from_slice(&get(frontend, key).await).unwrap())
 }
 
-/// Whether Trino accepts the name behind Glue.
-fn has_uuid(name: &str) -> bool {
-    let (_, id) = name.strip_suffix(".metadata.json").unwrap().split_once('-').unwrap();
-    id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-        && id.chars().all(|own| own == '-' || own.is_ascii_hexdigit())
-}
-
 /// The number of rows that time travel finds.
-fn rows_at(metadata: &Value, time_ms: i64) -> &Value {
+pub(super) fn rows_at(metadata: &Value, time_ms: i64) -> &Value {
     let snapshots = metadata["snapshots"].as_array().unwrap().iter();
     let mut earlier = snapshots.filter(|snapshot| snapshot["timestamp-ms"].as_i64().unwrap() <= time_ms);
     earlier.next_back().map_or(&Value::Null, |snapshot| &snapshot["summary"]["total-records"])
 }
 
-/// Exports one record in each of three minutes, and returns the time a second before each append.
-async fn export_three(frontend: &Frontend) -> Vec<i64> {
-    let mut times = Vec::new();
+/// Exports one record in each of three minutes.
+async fn export_three(frontend: &Frontend) {
     for n in 0..3 {
         frontend.metadata.advance(MINUTE);
         append_numbers(frontend, [n]).await;
-        times.push(frontend.get("/v1/cluster").await.ok()["metadata"]["log_time"].as_i64().unwrap() - 1_000);
         load(frontend).await;
-    }
-    times
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_idle_or_paused_table_of_level_14_gets_a_uuid_and_exact_times() {
-    for mode in ["columns", "off"] {
-        let frontend = start_with_table_at(FeatureLevel::V0_5, json!({})).await;
-        let times = export_three(&frontend).await;
-        configure(&frontend, "table.mode", mode).await;
-        work_after(&frontend, Duration::ZERO).await;
-        let (name, file) = stored(&frontend).await;
-        assert!(!has_uuid(&name) && rows_at(&file, times[1]) == "2", "as version 0.5 needs it: {name}");
-
-        frontend.metadata.raise_level(FeatureLevel::V0_6);
-        work_after(&frontend, Duration::ZERO).await;
-        let (name, file) = stored(&frontend).await;
-        assert!(name.starts_with("00004-") && has_uuid(&name), "{name}");
-        assert_eq!(
-            json!(Vec::from_iter(times.iter().map(|time| rows_at(&file, *time)))),
-            json!([null, "1", "2"])
-        );
-        assert_eq!(rows_at(&frontend.get(LOAD).await.ok()["metadata"], times[2]), "3", "for DuckDB");
-        work_after(&frontend, MINUTE).await;
-        assert_eq!(stored(&frontend).await.0, name);
-
-        // The first sweep has a mark from before the upgrade.
-        sweep(&frontend).await;
-        sweep(&frontend).await;
-        assert_eq!(stored_files(&frontend).await, load(&frontend).await);
-        assert_eq!(stored(&frontend).await.1["snapshots"].as_array().unwrap().len(), 1);
-        assert_eq!(numbers(&frontend).await, [0, 1, 2]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_idle_or_paused_table_of_level_15_gets_one_version_that_protects_its_files() {
-    for mode in ["columns", "off"] {
-        let frontend = start_with_table_at(FeatureLevel::V0_6, json!({})).await;
-        export_three(&frontend).await;
-        configure(&frontend, "table.mode", mode).await;
-        work_after(&frontend, Duration::ZERO).await;
-        assert!(stored(&frontend).await.0.starts_with("00003-"));
-
-        frontend.metadata.raise_level(FeatureLevel::V0_7);
-        work_after(&frontend, Duration::ZERO).await;
-        let (name, file) = stored(&frontend).await;
-        assert!(name.starts_with("00004-") && has_uuid(&name), "{name}");
-        assert_eq!(file["properties"]["gc.enabled"], "false");
-        assert_eq!(
-            file["properties"]["write.data.path"],
-            format!("{}/data", file["location"].as_str().unwrap())
-        );
-
-        work_after(&frontend, MINUTE).await;
-        assert_eq!(stored(&frontend).await.0, name);
-        assert_eq!(numbers(&frontend).await, [0, 1, 2]);
     }
 }
 
@@ -137,24 +70,6 @@ async fn a_sweep_that_cannot_commit_still_deletes_and_is_repeated() {
     assert!(stored_files(&frontend).await.len() < before.len());
     work_after(&frontend, MINUTE).await;
     assert_eq!(stored(&frontend).await.1["snapshots"].as_array().unwrap().len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_new_file_of_a_paused_table_does_not_hide_a_key_compaction() {
-    let config =
-        json!({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"});
-    let frontend = start_with_table_at(FeatureLevel::V0_5, config).await;
-    put(&frontend, "a", Some(1)).await;
-    put(&frontend, "b", Some(2)).await;
-    load(&frontend).await;
-    configure(&frontend, "table.mode", "off").await;
-    put(&frontend, "a", None).await;
-    put(&frontend, "c", Some(3)).await;
-    frontend.metadata.raise_level(FeatureLevel::V0_6);
-    sweep(&frontend).await;
-    sweep(&frontend).await;
-    assert!(has_uuid(&stored(&frontend).await.0));
-    assert_eq!(stored_numbers(&frontend).await, json!([2]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,17 +1,12 @@
 //! Goal: a declared migration leaves a table complete and equal to its source, and a wrong declaration changes no value.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::{FaultStore, MemoryStore};
 use serde_json::{Value, json};
 
 use super::{Connector, UNCHANGED};
-use crate::frontend::fake_metadata::FakeMetadata;
-use crate::frontend::jobs::tables::reader::{LOAD, configure, create, describe, load, work_after};
-use crate::frontend::support::start_on_cluster;
+use crate::frontend::jobs::tables::reader::{LOAD, configure, describe, load, work_after};
 
 impl Connector {
     /// The id of a column in the current schema.
@@ -417,16 +412,4 @@ async fn a_new_column_with_a_former_name_gets_no_value_of_the_renamed_one() {
         assert_eq!(source.values("b").await, json!([kept, 2, 3]));
         assert_eq!(source.values("a").await, json!([null, null, "30"]));
     }
-}
-
-/// The nodes refuse older frontends from the level of declarations on, so no worker that would drop one can meet it.
-#[tokio::test(start_paused = true)]
-async fn nothing_is_declared_while_a_worker_of_version_0_6_may_run() {
-    let mut source = Connector::start("id:int32").await;
-    let store = Arc::new(FaultStore::new(MemoryStore::new()));
-    source.frontend = start_on_cluster(FakeMetadata::start_at(FeatureLevel(15)).await, store, |_| {}).await;
-    create(&source.frontend, "t", json!({"table.mode": "cdc"})).await;
-    source.snapshot(&json!([[1]]));
-    source.declare(json!([{"column": "a"}])).await.problem("feature_level_too_low");
-    assert_eq!(source.awaited().await, Value::Null);
 }
