@@ -18,7 +18,7 @@ pub enum SideEffects {
 
 macro_rules! error_codes {
     ($($(#[$meta:meta])* $name:ident = $word:literal, $status:literal, $retryable:literal, $effects:ident;)*) => {
-        /// A stable error code of version 0.3. Later codes are only text in a problem document.
+        /// A stable error code. Later versions add codes, which a problem document has as text.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
         pub enum ErrorCode {

@@ -2,9 +2,12 @@
 //! the SDK sends record batches.
 
 mod atomic;
+mod checksum;
+mod cluster;
 mod fetch;
 mod frame;
 mod group;
+mod maintenance;
 mod queue;
 mod table;
 mod token;
@@ -18,7 +21,6 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::id::{NodeId, PartitionIndex, TopicId};
-use crate::metadata::{ClusterStatus, StateComparison};
 use crate::offset::Offset;
 use crate::time::Timestamp;
 use crate::topic::{ConfigEntries, TopicName};
@@ -29,30 +31,40 @@ pub use atomic::{
     ProducerResponse, RaiseEpochRequest, SetFencingTokenRequest, read_envelope, read_envelope_with_ack,
     write_envelope, write_envelope_with_ack,
 };
+pub use checksum::{NodeChecksum, StateChecksum, StateComparison};
+pub use cluster::{
+    ClusterStatus, ClusterUpgraded, DiskUsage, FrontendList, ListedFrontend, MembershipChanged, NodeRole,
+    NodeStatus,
+};
 pub use fetch::{FetchPartition, FetchPartitionsRequest};
 pub use frame::{FrameError, PartitionFrame, read_frames, write_frame};
 pub use group::{
-    AlterSettingsRequest, AssignmentResponse, CommitOffsetsRequest, CommitOffsetsResponse,
-    DeletedGroupResponse, GroupDetailsResponse, GroupOffsetResponse, GroupOffsetsResponse, GroupResponse,
-    GroupsResponse, HeartbeatRequest, JoinGroupRequest, LeftGroupResponse, MemberResponse, OffsetEntry,
-    ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, ResetTo, SettingsResponse,
+    AlterSettingsRequest, AssignedTopic, AssignmentResponse, Assignor, CommitOffsetsRequest,
+    CommitOffsetsResponse, DeletedGroupResponse, GroupDetailsResponse, GroupOffsetResponse,
+    GroupOffsetsResponse, GroupPhase, GroupResponse, GroupSummary, GroupsResponse, HeartbeatRequest,
+    JoinGroupRequest, LeftGroupResponse, MemberResponse, OffsetEntry, ResetOffset, ResetOffsetsRequest,
+    ResetOffsetsResponse, ResetTo, SettingsResponse,
 };
+pub use maintenance::{JobDescription, JobKind, MaintenanceDescription};
 pub use queue::{
-    PutQueueRequest, QueuePartitionResponse, QueueResponse, QueuesResponse, ReceiptResult, ReceiveRequest,
-    ReceiveResponse, ReceivedMessage, ReleasedReceipt, SettleRequest, SettleResponse, SettleResult,
-    dead_letter_header,
+    PutQueueRequest, QueuePartitionResponse, QueueResponse, QueueStart, QueueTotals, QueuesResponse,
+    ReceiptResult, ReceiveRequest, ReceiveResponse, ReceivedMessage, ReleasedReceipt, SettleRequest,
+    SettleResponse, SettleResult, dead_letter_header,
 };
 pub use table::{DroppedTableResponse, TableColumn, TableDetailsResponse, TableResponse, TablesResponse};
 pub use token::{
-    AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, RevokedTokenResponse, TokensResponse,
+    AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, RevokedTokenResponse, TokenDescription,
+    TokensResponse,
 };
 pub use transaction::{
     AbortTransactionRequest, AbortedTransactionResponse, PartitionDetailsResponse, TopicDetailsResponse,
-    TransactionDetailsResponse, TransactionPartitionResponse, TransactionResponse, TransactionsResponse,
+    TransactionDetailsResponse, TransactionPartitionResponse, TransactionResponse, TransactionState,
+    TransactionsResponse,
 };
-pub use usage::{TokenUsageResponse, TopicUsageResponse, UsageCost, UsageResponse};
+pub use usage::{TokenUsageResponse, TopicUsageResponse, UsageCost, UsageMonth, UsageResponse};
 pub use wakeup::{
-    PutQueueWakeupRequest, PutWakeupRequest, QueueWakeupResponse, QueueWakeupsResponse, WakeupsResponse,
+    CommitEvent, CommittedRange, PutQueueWakeupRequest, PutWakeupRequest, QueueWakeupResponse,
+    QueueWakeupsResponse, WakeupDescription, WakeupsResponse,
 };
 
 /// Content types of requests and responses.

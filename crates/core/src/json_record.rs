@@ -42,37 +42,6 @@ impl Encoding {
     }
 }
 
-/// How keys, values and headers are represented in JSON, including the encodings that were added after version 0.2.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Encoding))]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-#[deprecated(note = "only frontends convert values by their schemas; use `Encoding`")]
-pub enum ExtendedEncoding {
-    #[default]
-    Text,
-    Base64,
-    Json,
-    /// As [`Encoding::Json`], and registered schemas convert the values.
-    Schema,
-}
-
-impl ExtendedEncoding {
-    /// The encoding of everything that no schema converts.
-    pub fn base(self) -> Encoding {
-        match self {
-            Self::Text => Encoding::Text,
-            Self::Base64 => Encoding::Base64,
-            Self::Json | Self::Schema => Encoding::Json,
-        }
-    }
-
-    /// The name in query parameters.
-    pub fn as_str(self) -> &'static str {
-        if self == Self::Schema { "schema" } else { self.base().as_str() }
-    }
-}
-
 /// Appends JSON without the white space between its tokens. Numbers and the order of fields are unchanged.
 fn write_compact(out: &mut Vec<u8>, json: &str) {
     out.reserve(json.len());

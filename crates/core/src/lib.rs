@@ -1,14 +1,13 @@
 //! Types shared by all parts of Carnax.
 //!
 //! This crate owns ids, offsets, limits, the record batch and segment formats, the partitioner, the error codes, and
-//! the request and response types of the two APIs: [`metadata`] (frontend ↔ metadata node) and [`http`] (client ↔
-//! frontend).
+//! the request and response types of the [`http`] API.
 //!
 //! It is pure: no I/O, clock, randomness, threads or hash-ordered iteration. Time and ids are passed as arguments.
 
-#![allow(deprecated, reason = "released items keep their implementations")]
-
 pub mod access;
+#[doc(hidden)]
+pub mod call;
 pub mod checksum;
 pub mod cluster_document;
 pub mod error_code;
@@ -20,7 +19,6 @@ pub mod id;
 pub mod json_record;
 pub mod limits;
 pub mod manifest_page;
-pub mod metadata;
 pub mod name;
 pub mod object_key;
 pub mod offset;

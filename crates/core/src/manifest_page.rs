@@ -34,15 +34,14 @@ use bytes::Buf;
 use crate::checksum;
 use crate::id::{Incarnation, PartitionIndex, SegmentId, TopicId, TopicPartition};
 use crate::limits;
-use crate::metadata::PlannedSlice;
 use crate::object_key::SegmentKey;
 use crate::offset::{ByteRange, Offset};
+use crate::segment::PlannedSlice;
 use crate::time::Timestamp;
 
 const MAGIC: [u8; 8] = *b"CARNAXMP";
 const VERSION: u32 = 1;
-/// The version of pages with holes. Only aborted transactions leave holes, so the pages of other clusters stay readable
-/// for earlier versions.
+/// The version of pages with holes. Only aborted transactions leave holes.
 const VERSION_WITH_HOLES: u32 = 2;
 const HEADER_BYTES: usize = 36;
 const SLICE_BYTES: usize = 64;

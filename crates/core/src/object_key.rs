@@ -29,7 +29,7 @@ mod backup;
 mod table;
 
 pub use backup::{ArchiveKey, BackupOffKey, SnapshotKey, SnapshotPartKey};
-pub use table::{TABLES, parse_table_file, table_folder, table_metadata};
+pub use table::{TABLES, TableVersion, parse_table_file, table_folder, table_metadata};
 
 /// The bootstrap document.
 pub const BOOTSTRAP: &str = "cluster/bootstrap.json";

@@ -1,16 +1,13 @@
 //! Errors as transferred between metadata node and frontend, and (as RFC 9457 `application/problem+json`) to clients.
 
 mod reason;
-mod released;
-mod wire;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::reason::Reason;
-use self::wire::{EncodedDocument, EncodedProblem};
-use crate::error_code::ErrorCode;
+use crate::error_code::{ErrorCode, SideEffects};
 use crate::id::{NodeId, PartitionIndex, TopicId};
 use crate::offset::Offset;
 
@@ -19,14 +16,17 @@ use crate::offset::Offset;
 /// `Display` is `code: detail`, for logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code}: {detail}")]
-#[serde(from = "EncodedProblem", into = "EncodedProblem")]
 pub struct Problem {
-    /// The stable code of the error.
+    /// The stable code of the error. Change it with [`with_code`](Self::with_code).
     pub code: ErrorCode,
     /// A human-readable description of this occurrence.
     pub detail: String,
     /// Structured details.
+    #[serde(default, skip_serializing_if = "Facts::is_empty")]
     pub facts: Box<Facts>,
+    /// The name of a [`Reason`] of the code. It is text, so that a frontend passes on the reasons of newer nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reason: Option<Box<str>>,
 }
 
 /// Structured details of a problem. All fields are optional.
@@ -68,8 +68,6 @@ pub struct Facts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
     /// The address of the leader.
-    // In a `Problem` with another code than `not_leader`, this field holds the reason instead, because released programs list all
-    // fields and so none can be added. Use `Problem::reason`; `wire.rs` keeps it out of the encoded field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_address: Option<String>,
     /// Seconds to wait before a retry.
@@ -86,7 +84,7 @@ impl Facts {
 impl Problem {
     /// A problem without facts.
     pub fn new(code: ErrorCode, detail: impl fmt::Display) -> Self {
-        Self { code, detail: detail.to_string(), facts: Box::default() }
+        Self { code, detail: detail.to_string(), facts: Box::default(), reason: None }
     }
 
     /// A problem without a description, for a refusal of the state machine, whose results can never be reworded. The
@@ -102,42 +100,39 @@ impl Problem {
 
     /// Returns the reason, if the problem has one that this version knows.
     pub fn reason(&self) -> Option<Reason> {
-        Reason::from_name(self.reason_name()?)
+        Reason::from_name(self.reason.as_deref()?)
     }
 
     /// Returns whether the problem has a reason, which may be newer than this version.
     pub fn has_reason(&self) -> bool {
-        self.reason_name().is_some()
+        self.reason.is_some()
     }
 
     /// The same problem with this reason, if the reason belongs to its code. Otherwise the problem is unchanged.
     #[must_use]
     pub fn with_reason(mut self, reason: Reason) -> Self {
         if reason.code() == self.code {
-            self.set_reason_name(Some(reason.as_str()));
+            self.reason = Some(reason.as_str().into());
         }
         self
     }
 
-    /// The same problem as version 0.4 would send or store it.
-    #[doc(hidden)]
+    /// The same problem without its reason.
     #[must_use]
-    pub fn without_reason(mut self) -> Self {
-        self.set_reason_name(None);
-        self
+    pub fn without_reason(self) -> Self {
+        Self { reason: None, ..self }
     }
 
-    /// Adds the missing reason to a problem in the form of version 0.4 or earlier.
-    #[doc(hidden)]
+    /// The same problem with this code. A reason belongs to one code, so another code removes it.
     #[must_use]
-    pub fn with_released_reason(self) -> Self {
-        if self.has_reason() {
-            return self;
-        }
-        match released::infer_reason(self.code, &self.detail, &self.facts) {
-            Some(reason) => self.with_reason(reason),
-            None => self,
-        }
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        if code == self.code { self } else { Self { code, ..self.without_reason() } }
+    }
+
+    /// The same problem with this description.
+    #[must_use]
+    pub fn with_detail(self, detail: String) -> Self {
+        Self { detail, ..self }
     }
 
     /// The same problem, with a description if it has none: the sentence of its reason, or else its code and facts.
@@ -176,54 +171,65 @@ impl Problem {
 
 /// The body of an `application/problem+json` response (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "EncodedDocument", into = "EncodedDocument")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProblemDocument {
-    /// `about:blank`, or a URN for the [reason](Self::reason) that the server has sent.
+    /// Always `about:blank`.
+    #[serde(rename = "type", default)]
     pub problem_type: String,
     /// The code as words.
+    #[serde(default)]
     pub title: String,
     /// The HTTP status.
+    #[serde(default)]
     pub status: u16,
     /// The stable error code.
     pub code: String,
+    /// The cause, if the code has several, such as `topic_read_only`. Later versions add reasons: handle an unknown or
+    /// null one by the code.
+    // Never omitted: the Rust SDK of 0.7 would guess a reason from the other fields.
+    #[serde(default)]
+    pub reason: Option<String>,
     /// Whether the same request can succeed later.
     pub retryable: bool,
     /// Whether the failed request may have had an effect.
-    pub side_effects: crate::error_code::SideEffects,
+    pub side_effects: SideEffects,
     /// A human-readable description of this occurrence.
+    #[serde(default)]
     pub detail: String,
     /// Identifies the request in the server logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
     /// Structured details.
+    #[serde(flatten)]
     pub facts: Facts,
 }
 
 impl ProblemDocument {
     /// Creates the document of a problem.
     pub fn from_problem(problem: &Problem, request_id: Option<String>) -> Self {
-        let Problem { detail, facts, .. } = problem.clone().without_reason();
-        let document = Self {
-            problem_type: wire::NO_TYPE.to_owned(),
-            title: problem.code.as_str().replace('_', " "),
-            status: problem.code.status(),
-            code: problem.code.as_str().to_owned(),
-            retryable: problem.code.retryable(),
-            side_effects: problem.code.side_effects(),
+        let Problem { code, detail, facts, reason } = problem.clone();
+        Self {
+            problem_type: "about:blank".to_owned(),
+            title: code.as_str().replace('_', " "),
+            status: code.status(),
+            code: code.as_str().to_owned(),
+            reason: reason.map(String::from),
+            retryable: code.retryable(),
+            side_effects: code.side_effects(),
             detail,
             request_id,
             facts: *facts,
-        };
-        document.with_reason_name(problem.reason_name())
+        }
     }
 
-    /// Returns the reason, if the problem has one that this version knows. Servers up to version 0.4 send none, so theirs
-    /// is derived from the other fields.
+    /// Returns the reason, if the problem has one that this version knows.
     pub fn reason(&self) -> Option<Reason> {
-        if let Some(name) = self.stated_reason() {
-            return Reason::from_name(name);
-        }
-        let code = ErrorCode::ALL.iter().find(|code| code.as_str() == self.code)?;
-        released::infer_reason(*code, &self.detail, &self.facts)
+        Reason::from_name(self.reason_name()?)
+    }
+
+    /// Returns the reason as text, also if it is newer than this version.
+    pub fn reason_name(&self) -> Option<&str> {
+        self.reason.as_deref()
     }
 }
 

@@ -12,11 +12,11 @@ use bytes::Bytes;
 
 use self::packer::{PackedBatch, Packer};
 use crate::id::TopicPartition;
-use crate::metadata::{PlannedSlice, SourceSlice};
 use crate::offset::Offset;
 use crate::record::fetched::FetchedEntry;
 use crate::record::{Batch, Record, set_base_offset, stamp_append_time};
 use crate::segment::{Footer, PartitionBatches};
+use crate::segment::{PlannedSlice, SourceSlice};
 use crate::time::Timestamp;
 
 /// Smaller batches that a frontend encoded are packed together.

@@ -61,6 +61,7 @@
 mod chunks;
 mod footer;
 mod layout;
+mod slice;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -69,5 +70,6 @@ mod writer;
 pub use chunks::{CHUNK_BYTES_MIN, JoinedChunks};
 pub use footer::{Footer, SegmentError, SliceEntry};
 pub use layout::{HEADER_BYTES, TRAILER_BYTES, VERSION};
+pub use slice::{PlannedSlice, SourceSlice, UnitSlice};
 pub use view::{BatchEntry, LocatedBatch, SliceView};
 pub use writer::{PartitionBatches, SealedSegment, SegmentFull, SegmentWriter};

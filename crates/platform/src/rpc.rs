@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! path      /carnax.v1/<name of the call>
-//! header    carnax-level: the highest feature level that the caller supports; absent up to version 0.4
+//! header    carnax-level: the highest feature level that the caller supports
 //!           carnax-relay: the address of the server to which the receiver should pass the call on
 //!           carnax-relayed: present if a node has passed the call on
 //! message   gRPC frame: compressed flag (1 byte, 0) │ length (4 bytes, big-endian) │ MessagePack with named fields
@@ -27,7 +27,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use carnax_core::metadata::BidirectionalCall;
+pub use carnax_core::call::BidirectionalCall;
 pub use client::{CallError, Channel, ChannelSettings, ReplyStream};
 pub use connections::{CONNECTIONS_MAX, Connections};
 pub use encoded::{AnyReply, EncodedCall};

@@ -26,16 +26,6 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 const FILTER_VARIABLE: &str = "CARNAX_LOG";
 
-/// The layers of the frontend, with the modules that they took from `carnax_frontend` in version 0.5.
-const FRONTEND_LAYERS: [(&str, &[&str]); 4] = [
-    ("base", &["access", "audit", "config", "cpu_bound", "health", "metadata_client", "metrics", "quota"]),
-    ("log", &["append", "fetch", "queue", "read_cache"]),
-    ("services", &["ingest", "offset_commit", "services"]),
-    ("tables", &["table", "verify"]),
-];
-/// The modules of `carnax_frontend` that became crates in version 0.5.
-const FRONTEND_CRATES: [&str; 4] = ["http", "kafka", "maintenance", "mirror"];
-
 /// Telemetry could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
@@ -138,22 +128,8 @@ fn filter(value: Option<String>, default: &str) -> Result<EnvFilter, TelemetryEr
         default.split(',').filter(|directive| directive.ends_with("=off")).collect();
     directives.push(&value);
     EnvFilter::builder()
-        .parse(with_current_targets(directives.join(",")))
+        .parse(directives.join(","))
         .map_err(|error| TelemetryError::Filter { reason: error.to_string(), value })
-}
-
-/// Translates the targets of earlier versions. `carnax_frontend` itself stays, because a target matches by prefix.
-fn with_current_targets(mut filter: String) -> String {
-    for (layer, modules) in FRONTEND_LAYERS {
-        for module in modules {
-            let current = format!("carnax_frontend_{layer}::{module}");
-            filter = filter.replace(&format!("carnax_frontend::{module}"), &current);
-        }
-    }
-    for name in FRONTEND_CRATES {
-        filter = filter.replace(&format!("carnax_frontend::{name}"), &format!("carnax_frontend_{name}"));
-    }
-    filter
 }
 
 fn started(result: Result<(), impl std::fmt::Display>) -> Result<(), TelemetryError> {
@@ -185,8 +161,6 @@ pub(crate) fn inject_trace(headers: &mut HeaderMap) {
 
 #[cfg(test)]
 mod tests {
-    use tracing::{Level, enabled};
-
     use super::*;
 
     #[test]
@@ -196,18 +170,6 @@ mod tests {
         assert_eq!(filter(Some("debug".to_owned()), "warn").unwrap().to_string(), "debug");
         let error = filter(Some("carnax=loud".to_owned()), "warn").unwrap_err().to_string();
         assert!(error.contains("carnax=loud"), "{error}");
-    }
-
-    #[test]
-    fn the_targets_of_earlier_frontends_select_their_layers() {
-        let value = "carnax_frontend=info,carnax_frontend::kafka=debug,carnax_frontend::append::commit=debug";
-        let subscriber = tracing_subscriber::registry().with(filter(Some(value.to_owned()), "warn").unwrap());
-        tracing::subscriber::with_default(subscriber, || {
-            assert!(enabled!(target: "carnax_frontend_http::server", Level::INFO));
-            assert!(enabled!(target: "carnax_frontend_kafka::session", Level::DEBUG));
-            assert!(enabled!(target: "carnax_frontend_log::append::commit", Level::DEBUG));
-            assert!(!enabled!(target: "carnax_frontend_log::append::upload", Level::DEBUG));
-        });
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub const PERIOD: Duration = Duration::from_secs(10);
 /// The number of periods that the leader keeps.
 pub const PERIODS_MAX: usize = 60;
 
-/// Returns what the frontends have reported to this leader. Nodes up to version 0.6 lack the call.
+/// Returns what the frontends have reported to this leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeActivity {}
 

@@ -11,7 +11,7 @@ pub fn audit_topic_id() -> TopicId {
     TopicId::from_bytes(*b"\0\0\0\0carnax.audit")
 }
 
-/// Returns whether the cluster has an audit log (linearizable read). Nodes of version 0.3 lack this call.
+/// Returns whether the cluster has an audit log (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeAudit {}
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The key of the [`Marks`].
 pub const MARKS: &str = "cluster/marks.json";
 
-/// Makes the leader write a new mark, and the identity of its bucket if that is missing. Nodes up to version 0.6 lack the call.
+/// Makes the leader write a new mark, and the identity of its bucket if that is missing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkBucket {
     /// A node whose bucket has this location and endpoint writes nothing, and need not lead.

@@ -11,7 +11,7 @@ use crate::{
 
 macro_rules! checked_commands {
     ($($command:ident),*) => {
-        /// A query whose error is the refusal that the command would get now. Nodes up to version 0.6 lack it.
+        /// A query whose error is the refusal that the command would get now.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         pub enum CheckCommand {
             $($command($command),)*

@@ -23,7 +23,7 @@ use self::outcomes::OutcomeColumns;
 use self::units::UnitColumns;
 use crate::{CommitSegments, SegmentCommit, SegmentOutcome, SegmentsCommitted};
 
-/// A [`CommitSegments`] in columns. Both count in the same session. Nodes up to version 0.4 lack this call.
+/// A [`CommitSegments`] in columns. Both count in the same session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitColumns {
     incarnation: Incarnation,

@@ -1,17 +1,31 @@
-//! Segment commits.
+//! Sessions and segment commits: the calls that add records to the log.
 
 use bytes::Bytes;
-use carnax_core::id::{CommitNumber, Incarnation, MessageId, SegmentId, SessionId, TopicPartition};
-use carnax_core::name::{GroupName, TokenId};
+use carnax_core::id::{CommitNumber, Incarnation, LogIndex, PartitionIndex, SegmentId, SessionId, TopicId};
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::keys::KeyModulus;
-use crate::mirror::UnitCopy;
-use crate::schedule::ScheduleBlock;
-use crate::{
-    BatchLink, BatchStamp, Condition, GroupOffsets, IdempotencyStamp, OnceKey, ProducerStamp, Routing,
-    SegmentsCommitted, UnitOutcome, UnitSettlement, UnitSlice, UnitTransaction,
-};
+use crate::UnitCommit;
+
+/// Opens a session, in which a frontend sends numbered segment commits (Raft dissertation, 6.3).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenSession {
+    /// The name or address of the frontend, for operators.
+    pub frontend: String,
+}
+
+/// The reply to [`OpenSession`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionOpened {
+    /// The session id; the first commit has the number [`CommitNumber::FIRST`].
+    pub session: SessionId,
+    /// The incarnation under which objects are written.
+    pub incarnation: Incarnation,
+    /// The leader's clock, used for the time of new segment ids.
+    pub log_time: Timestamp,
+}
 
 /// Adds segments to the log, in this order. Each unit is decided separately.
 ///
@@ -43,67 +57,59 @@ pub struct SegmentCommit {
     pub content: Option<Bytes>,
 }
 
-/// An append unit, which is accepted or rejected as a whole.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnitCommit {
-    /// The slices of the unit, sorted by (topic, partition); at least one, and at most one per partition.
-    pub slices: Vec<UnitSlice>,
-    /// The partition counts used to route keyed records; empty if there are none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub routing: Vec<Routing>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub producer: Option<ProducerStamp>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub idempotency: Option<IdempotencyStamp>,
-    /// Deduplication by the sequence numbers of an idempotent Kafka producer. Feature level 8.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub batch: Option<BatchStamp>,
-    /// The content and the predecessor of that batch. Removed below feature level 16.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link: Option<BatchLink>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub conditions: Vec<Condition>,
-    /// Group offsets to commit atomically with the unit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub group: Option<GroupOffsets>,
-    /// Without one, the batch of a transactional producer is refused with `invalid_transaction_state`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub transaction: Option<UnitTransaction>,
-    /// Messages of a queue that the unit acknowledges. Not together with a transaction.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub settlement: Option<UnitSettlement>,
-    /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<TokenId>,
-    /// The records with a delivery time, ascending. Their offsets count from the start of their slice. Feature level 13.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub scheduled: Vec<(TopicPartition, ScheduleBlock)>,
-    /// Whether a frontend has written the records itself, which the audit log requires. Feature level 13.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub audit: bool,
-    /// Set if a mirror has copied the records. Feature level 13.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy: Option<Box<UnitCopy>>,
-    /// Feature level 14.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub once: Option<OnceKey>,
-    /// If the records are dead letters, or are sent back from them: for each record of the slices, the message that has died.
-    /// Feature level 15.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub originals: Vec<Option<MessageId>>,
-    /// Records that the frontend has not found in the log. A job that waits in them does not hold the once key. Feature level 15.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lost: Vec<MessageId>,
-    /// A queue that must read the topics of all slices. Feature level 15.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub queue: Option<GroupName>,
-    /// For each topic of the slices, the modulus of the keys that have a value; unknown if it is absent. Removed below feature
-    /// level 16.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub key_moduli: Vec<KeyModulus>,
+/// The reply to [`CommitSegments`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentsCommitted {
+    /// The log time of the command, used for the time of new segment ids.
+    pub log_time: Timestamp,
+    /// The Raft log index of the command.
+    pub applied: LogIndex,
+    /// One outcome per segment, in order.
+    pub outcomes: Vec<SegmentOutcome>,
 }
 
-/// Returns the stored response of a unit, if it is a retry (linearizable read). Nodes of version 0.3 lack this call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SegmentOutcome {
+    /// One outcome per unit, in order.
+    Decided(Vec<UnitOutcome>),
+    /// The whole segment was rejected (`stale_segment`, `upload_required`).
+    Refused(Problem),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnitOutcome {
+    /// The unit was added to the log.
+    Accepted {
+        /// The assigned offsets: one entry per slice of the unit, in order.
+        slices: Vec<AppendedSlice>,
+        /// The log time of the command.
+        append_time: Timestamp,
+    },
+    /// The unit is a retry of an accepted one, whose outcome is returned.
+    Duplicate {
+        /// The offsets assigned to the first attempt; empty if no longer stored.
+        slices: Vec<AppendedSlice>,
+        /// The log time of the command that accepted it, or a later one if the outcome is no longer stored.
+        append_time: Timestamp,
+    },
+    /// The unit was rejected as a whole.
+    Refused(Problem),
+}
+
+/// The assigned offsets `base_offset .. base_offset + records` of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppendedSlice {
+    pub topic: TopicId,
+    pub partition: PartitionIndex,
+    /// Offset of the first record.
+    pub base_offset: Offset,
+    /// Number of offsets.
+    pub records: u32,
+}
+
+/// Returns the stored response of a unit, if it is a retry (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindAppend {
     /// The unit to look for. Only its stamps, link and transaction are read, and the partition and record count of a Kafka batch.
@@ -119,6 +125,7 @@ pub struct AppendFound {
 
 calls! {
     made by Frontends:
+    OpenSession => SessionOpened;
     CommitSegments => SegmentsCommitted;
     FindAppend => AppendFound;
 }

@@ -1,22 +1,22 @@
-//! Plans of key compaction.
+//! Key compaction: keeps only the newest record of each key.
+//!
+//! A worker requests a round, reads the new records to find the newest one per key, rewrites the slices of the round
+//! ([`ReplaceSlices`](crate::ReplaceSlices)) and reports that the round is finished. Offsets below
+//! [`CompactionRound::clean_until`] are already compacted: each key has at most one record there.
 
 use carnax_core::id::{Incarnation, LogIndex, TopicPartition};
-use carnax_core::metadata::CompactionRound;
+use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-crate::calls! {
-    made by Frontends:
-    PlanCompaction => CompactionPlan;
-}
+use crate::SourceSlice;
 
 /// Requests the next rounds of key compaction (linearizable read at the leader).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanCompaction {
     /// The last partition of the previous plan. Without a lease, later partitions are preferred, so that all get a turn.
     pub after: Option<TopicPartition>,
-    /// The lease of the worker. Concurrent workers get different partitions, and an invalid lease gets an empty plan. Workers
-    /// up to version 0.5 name none, and get one round.
+    /// The lease of the worker. Concurrent workers get different partitions, and an invalid lease gets an empty plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<LogIndex>,
     /// The bytes of slices that the worker has memory for. A larger round is alone in its plan.
@@ -49,4 +49,54 @@ impl CompactionPlan {
     pub fn take_rounds(&mut self) -> Vec<CompactionRound> {
         self.round.take().into_iter().chain(self.further_rounds.drain(..)).collect()
     }
+}
+
+/// A range of one partition, from the log start to the first record that is too young (`min.compaction.lag.ms`).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompactionRound {
+    pub on: TopicPartition,
+    /// Whether records have the log append time, see [`MergePart::stamp`](crate::MergePart::stamp).
+    pub stamp: bool,
+    /// The log index at which the previous round was finished; 0 for the first round.
+    pub follows: LogIndex,
+    /// Below this offset, each key has at most one record.
+    pub clean_until: Offset,
+    /// Records from this offset on are too young and remain unchanged, even if a slice extends beyond it. At least
+    /// `clean_until`.
+    pub until: Offset,
+    /// Tombstones below this offset can be removed, because their retention has passed. At most `clean_until`.
+    pub tombstones_until: Offset,
+    /// Slices in offset order, without gaps; at least one.
+    pub slices: Vec<SourceSlice>,
+}
+
+/// Finishes a round: below `clean_until`, each key has at most one record.
+///
+/// Not idempotent. The round is discarded if another one was finished after it was planned.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishCompaction {
+    /// The incarnation of the plan.
+    pub incarnation: Incarnation,
+    pub on: TopicPartition,
+    /// Value of the plan.
+    pub follows: LogIndex,
+    /// The end of the compacted range; at least the value of the plan.
+    pub clean_until: Offset,
+    /// Value of the plan: no tombstones remain below this offset.
+    pub tombstones_until: Offset,
+    /// Whether tombstones remain below `clean_until`.
+    pub tombstones_left: bool,
+}
+
+/// The reply to [`FinishCompaction`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompactionFinished {
+    /// False if another round was finished in the meantime, or if the partition no longer exists.
+    pub finished: bool,
+}
+
+calls! {
+    made by Frontends:
+    PlanCompaction => CompactionPlan;
+    FinishCompaction => CompactionFinished;
 }

@@ -111,7 +111,7 @@ pub struct KeyFindings {
 /// Requests the next step of an erasure (linearizable read at the leader).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanErasure {
-    /// The lease of the worker, which gets no step while another one erases. Workers up to version 0.5 name none.
+    /// The lease of the worker, which gets no step while another one erases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<LogIndex>,
 }

@@ -6,7 +6,53 @@ use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::FrontendOutcomes;
-use crate::{Callers, RankedFrontends, StreamCall};
+use crate::{Callers, FrontendList, StreamCall};
+
+/// The reply to [`AnnounceFrontend`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LiveFrontends {
+    /// The frontends in order of their addresses, each address once.
+    pub frontends: Vec<LiveFrontend>,
+    /// Whether the list is complete. A new leader needs [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY) to hear all
+    /// frontends; until then, use the last complete list.
+    pub complete: bool,
+}
+
+/// The reply to [`ReportLoad`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RankedFrontends {
+    /// All frontends.
+    pub live: LiveFrontends,
+    /// How many frontends of each zone lead partitions; `None` while a frontend reports no load.
+    pub ranks: Option<u32>,
+}
+
+/// Lists the frontends that serve Kafka clients, for operators. Served by the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListFrontends {}
+
+/// A frontend that serves Kafka clients.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LiveFrontend {
+    /// The address that clients connect to.
+    pub address: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+}
+
+/// Reports notices, and returns those of all frontends. Served by the leader, which keeps the latest ones for a few minutes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExchangeNotices {
+    /// Each has the form `finding: advice`. Empty to only ask.
+    pub notices: Vec<String>,
+}
+
+/// The reply to [`ExchangeNotices`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FrontendNotices {
+    /// Sorted, each once.
+    pub notices: Vec<String>,
+}
 
 /// Reports the state of a frontend to a leader that hears most voters. Each part counts for
 /// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY); an absent part changes nothing.
@@ -16,7 +62,6 @@ pub struct ReportFrontend {
     pub process: u64,
     pub health: Option<FrontendHealth>,
     pub broker: Option<BrokerState>,
-    /// `None` up to version 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcomes: Option<FrontendOutcomes>,
 }
@@ -37,7 +82,6 @@ pub struct BrokerState {
     pub zone: Option<String>,
     /// Whether the frontend is removed from the list.
     pub leaving: bool,
-    /// `None` for versions before 0.3.
     pub load: Option<u64>,
     /// The ranks that the frontend uses. A new leader continues with them.
     pub ranks: Option<u32>,
@@ -54,16 +98,16 @@ pub struct FrontendReported {
     /// Whether another frontend can take over the clients; `None` while a new leader may not have heard all frontends.
     pub others_work: Option<bool>,
     pub brokers: Option<RankedFrontends>,
-    /// The time by the majority of the voters, if it is known; never after log time. `None` up to version 0.5.
+    /// The time by the majority of the voters, if it is known; never after log time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Timestamp>,
-    /// Whether the requests of this frontend are a concern. False up to version 0.6.
+    /// Whether the requests of this frontend are a concern.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requests_fail: bool,
 }
 
 /// Reports each change of the list of brokers, for as long as the node leads. If the caller closes the stream or its
-/// connection ends, its process is removed from the list at once. Nodes up to version 0.3 lack the call.
+/// connection ends, its process is removed from the list at once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchBrokers {
     /// As in the reports of the broker.
@@ -80,7 +124,7 @@ impl StreamCall for WatchBrokers {
     type Item = BrokersChanged;
 }
 
-/// Asks a node whether a command is worth waiting for. Nodes up to version 0.5 lack the call.
+/// Asks a node whether a command is worth waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeProgress {}
 
@@ -100,6 +144,8 @@ impl NodeProgress {
 
 calls! {
     made by Frontends:
+    ListFrontends => FrontendList;
+    ExchangeNotices => FrontendNotices;
     ReportFrontend => FrontendReported;
     DescribeProgress => NodeProgress;
 }

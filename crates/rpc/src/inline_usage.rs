@@ -1,13 +1,13 @@
 //! The usage of small appends, whose records pass through the metadata nodes.
 
-use carnax_core::metadata::UsageMonth;
+use carnax_core::http::UsageMonth;
 use carnax_core::topic::TopicName;
 use serde::{Deserialize, Serialize};
 
 /// Topics in one answer.
 pub const INLINE_USAGE_TOPICS_MAX: usize = 100;
 
-/// Returns the bytes that were appended inline in a month. Nodes up to version 0.6 lack the call.
+/// Returns the bytes that were appended inline in a month.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeInlineUsage {
     pub month: UsageMonth,

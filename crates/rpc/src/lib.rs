@@ -3,9 +3,6 @@
 //! This crate is not published, so a message may gain fields. Each needs a default, because servers of two versions call
 //! each other during an upgrade.
 //!
-//! Releases up to 0.3 exported their messages from `carnax-core`, where they cannot change. A message is re-exported
-//! from there until it needs a change; a definition in this crate then takes its name, and it leaves the list below.
-//!
 //! Design: `docs/dev/design/rpc.md`.
 
 /// Implements [`Call`] for requests. The name of a request is its name on the wire.
@@ -27,24 +24,33 @@ pub mod backup;
 mod batch_link;
 pub mod bucket;
 mod check;
+mod classic_group;
+mod cluster;
 mod columns;
 mod commit;
 mod compaction;
 pub mod concern;
+mod dead;
 mod erasure;
 mod feed;
+mod fencing;
 mod fetch;
 mod frontend;
 mod group;
 pub mod inline_usage;
+mod job;
+mod kafka_member;
+mod kafka_producer;
 pub mod keys;
 pub mod level;
+mod manifest;
 mod merge;
 pub mod mirror;
 mod missing;
 mod offsets;
 mod once;
 pub mod outcome;
+mod page;
 mod producer;
 mod queue;
 pub mod quota;
@@ -59,58 +65,32 @@ mod token;
 mod topic;
 mod topic_config;
 mod transaction;
+mod unit;
+mod usage;
 pub mod user;
 mod wakeup;
 
-pub use carnax_core::metadata::{
-    AbortTransaction, AddNode, AddToTransaction, AfterReport, AlterSettings, AlterToken, AnnounceFrontend,
-    AppendedSlice, AssignedTopic, Assignor, BatchStamp, BidirectionalCall, Call, Callers, CheckpointState,
-    ClassicAssignment, ClassicDescription, ClassicGeneration, ClassicHeartbeat, ClassicJoin,
-    ClassicMemberDescription, ClassicMetadata, ClassicPhase, ClassicProtocol, ClassicSync, ClusterStatus,
-    ClusterUpgraded, CommitEvent, CommitNotice, CommittedNow, CommittedOffset, CommittedRange,
-    CompactionFinished, CompactionRound, CompatibilityLevel, Condition, ConditionKind, CoveringPage,
-    DeadForgotten, DeadList, DeadObject, DeadObjects, DeadPage, DeadRange, DeadReason, DeleteGroup,
-    DeleteQueue, DeleteSchemas, DeleteTopic, DeleteWakeup, DeletedGroup, DeletedQueue, DeletedTopic,
-    DeletedWakeup, DescribeCluster, DescribeFencingToken, DescribeGroup, DescribeMaintenance,
-    DescribeProducer, DescribeSettings, DescribeSubject, DescribeTransaction, DescribeUsage, DiskUsage,
-    DropTable, EndTransaction, ExchangeNotices, FencedEpoch, FetchFrom, FetchPlan, FindDead, FindOrphans,
-    FindSchemas, FindScramKeys, FinishCompaction, ForgetDead, FrontendList, FrontendNotices,
-    GroupDescription, GroupOffset, GroupOffsets, GroupPage, GroupPhase, GroupSummary, HealthReported,
-    Heartbeat, HeartbeatClassicGroup, HeartbeatQueue, HeldLeases, IdempotencyStamp, InlineSlice,
-    InvalidSetting, IsolatedPlan, JobAnnouncement, JobDescription, JobKind, JobLease, JobReported, JobTaken,
-    JobTask, KafkaHeartbeat, KafkaJoin, KafkaMemberDescription, KafkaProducerOpened, KafkaProducerPage,
-    KafkaProducerPartition, KeptReply, KeyHashes, KnownToken, LeaseId, LeaseRef, LeasedRange, LeaveGroup,
-    LeaveQueue, LeftGroup, ListDead, ListFrontends, ListGroups, ListKafkaProducers, ListManifests, ListPages,
-    ListSchemaVersions, ListTokens, ListTransactions, ListedFrontend, ListedPage, LiveFrontend,
-    LiveFrontends, MaintenanceDescription, Manifest, ManifestList, ManifestSlice, MemberAssignment,
-    MemberDescription, MembershipChanged, MergePart, MessageRange, MessagesSettled, NodeChecksum, NodeRole,
-    NodeStatus, OffsetCommit, OffsetsCommitted, OpenKafkaProducer, OpenSession, Orphans, PageList, PagePart,
-    PagePlan, PageReplaced, PartitionFence, PartitionNotice, PartitionOffsets, PlanFetch, PlanPage,
-    PlannedPage, PlannedSlice, ProducerDescription, ProducerPair, ProducerStamp, QueueCounts,
-    QueueMemberDescription, QueueOrder, QueuePartition, QueueReset, QueueStart, QueueTotals, RankedFrontends,
-    ReadableRange, ReceiveScope, RemoveNode, ReplaceByPage, ReplaceSlices, ReplacedPart, ReportHealth,
-    ReportJob, ReportTable, ReportUsage, RevokeToken, RevokedToken, Routing, SchemaFormat, SchemaGuid,
-    SchemaKey, SchemaReference, SchemaVersion, SchemaVersionPage, SchemasFound, ScramKeysFound,
-    SegmentOutcome, SegmentsCommitted, SequenceMode, SessionOpened, SetFencingToken, SettingsDescription,
-    SlicesReplaced, SourceSlice, StageOffsets, StagedOffset, StateCheckpoint, StateChecksum, StateComparison,
-    StoredSchema, StreamCall, SubjectChanged, SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion,
-    SyncClassicGroup, TableChanged, TableJob, TablePartition, TableProgress, TableSchedule, TableSweep,
-    TableTaken, TableVersion, TakeJob, TakeTable, TokenDescription, TokenNow, TokenPage, TokenTouched,
-    TokenUsage, TopicRef, TopicUsage, TouchToken, TransactionAborted, TransactionDescription,
-    TransactionEnded, TransactionNumber, TransactionPage, TransactionPartition, TransactionState,
-    TransactionStatus, TransactionSummary, TransactionalProducerOpened, TransferLeadership, TrimPartition,
-    TrimmedPartition, UnitOutcome, UnitSettlement, UnitSlice, UnitTransaction, Unsettled, UnsettledReason,
-    UpgradeCluster, UsageDescription, UsageMonth, UsageReported, Validity, VersionFilter, WakeupDescription,
-    WatchCommits, WatchedSubject, WatchedSubjects,
+pub use carnax_core::call::{BidirectionalCall, Call, Callers, StreamCall};
+// The parts of messages that the HTTP API or the stored objects have too.
+pub use carnax_core::http::{
+    AssignedTopic, Assignor, ClusterStatus, ClusterUpgraded, CommitEvent, CommittedRange, DiskUsage,
+    FrontendList, GroupPhase, GroupSummary, JobDescription, JobKind, ListedFrontend, MaintenanceDescription,
+    MembershipChanged, NodeChecksum, NodeRole, NodeStatus, QueueStart, QueueTotals, StateChecksum,
+    StateComparison, TokenDescription, TransactionState, UsageMonth, WakeupDescription,
 };
+pub use carnax_core::object_key::TableVersion;
+pub use carnax_core::segment::{PlannedSlice, SourceSlice, UnitSlice};
 
 pub use self::acl::{ChangeAcls, SetDisabled};
 pub use self::audit::{AUDIT_TOPIC, AuditState, DescribeAudit, OpenAudit, audit_topic_id};
 pub use self::batch_link::{BatchLink, Predecessor, SEQUENCES, SentBatch};
 pub use self::check::{CheckCommand, CommandChecked};
+pub use self::classic_group::*;
+pub use self::cluster::*;
 pub use self::columns::{ColumnsCommitted, CommitColumns, InvalidColumns};
-pub use self::commit::{AppendFound, CommitSegments, FindAppend, SegmentCommit, UnitCommit};
-pub use self::compaction::{CompactionPlan, PlanCompaction};
+pub use self::commit::*;
+pub use self::compaction::*;
+pub use self::dead::*;
 pub use self::erasure::{
     COUNTED_ERASURES_MAX, ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_RANGES_MAX, ERASURE_SEARCHES_MAX,
     ERASURE_TEXT_BYTES_MAX, ERASURES_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureId,
@@ -118,66 +98,58 @@ pub use self::erasure::{
     GivenKeys, KeyCounts, KeyFindings, ListErasures, PlanErasure, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX,
     TOPIC_ERASURES_MAX,
 };
-pub use self::feed::{FeedNotice, WatchPartitions};
-pub use self::fetch::{FetchPlans, PlanFetches};
-pub use self::frontend::{
-    BrokerState, BrokersChanged, DescribeProgress, FrontendHealth, FrontendReported, NodeProgress,
-    ReportFrontend, WatchBrokers,
-};
-pub use self::group::{CommitOffsets, DescribePatterns, JoinClassicGroup, JoinGroup, MemberPatterns};
+pub use self::feed::*;
+pub use self::fencing::*;
+pub use self::fetch::*;
+pub use self::frontend::*;
+pub use self::group::*;
+pub use self::job::*;
+pub use self::kafka_member::*;
+pub use self::kafka_producer::*;
 pub use self::keys::{CheckedKeys, CheckedKeysNoted, NoteCheckedKeys};
-pub use self::merge::{MergePlan, PlanMerge};
+pub use self::manifest::*;
+pub use self::merge::*;
 pub use self::mirror::ChangeMirror;
 pub use self::missing::{MissingObject, MissingObjects, MissingRecords};
-pub use self::offsets::{FetchOffsets, OffsetPage, unread_offsets};
+pub use self::offsets::*;
 pub use self::once::{FindOnceRecords, OnceKey, OnceRecordsFound};
-pub use self::producer::{OpenTransactionalProducer, RaiseProducerEpoch};
+pub use self::page::*;
+pub use self::producer::*;
 pub use self::queue::combined::{COMBINED_CALLS_MAX, CombinedCalls, RepeatedSlices, WorkerCall, WorkerReply};
-pub use self::queue::config::{InvalidQueueConfig, QUEUE_UNFINISHED_MAX, QueueConfig};
-pub use self::queue::messages::{
-    ALL_ERRORS_BYTES_MAX, ALL_KEPT_MAX, ChangedMessages, ClaimMessages, DEAD_LETTER_ERROR, DeadLetters,
-    DeadLettersTaken, ErrorTexts, JobIds, ListMessages, ListedRange, MessageHistory, MessagePage,
-    MessagePosition, MessageSelection, MessageState, QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX, REDRIVE_SUFFIX,
-    RedriveMessages, TakeDeadLetters, redrive_queue, redriven_prefix,
-};
-pub use self::queue::settlement::{
-    MessagesReceived, QUEUE_ERROR_BYTES_MAX, RETURNED_LEASES_MAX, ReceiveMessages, ReturnLeases,
-    SettleAction, SettleMessages, Settlement,
-};
+pub use self::queue::config::*;
+pub use self::queue::dead_letter::*;
+pub use self::queue::member::*;
+pub use self::queue::messages::*;
+pub use self::queue::receive::*;
+pub use self::queue::settlement::*;
 pub use self::queue::single::{
     ALL_BITMAPS_MAX, ALL_COPIES_MAX, ChangeMessages, ChangeResult, FindMessages, FindOnceKey, FoundMessage,
     MessageChange, MessageStatus, MessagesChanged, MessagesFound, OnceKeyFound, QUEUE_BITMAPS_MAX,
     QUEUE_COPIES_MAX, QUEUE_RESCHEDULED_MAX, REMOVED_TOPIC_PERIOD, refused_id,
 };
-pub use self::queue::{
-    DeclareQueue, DescribeQueue, FindWorkers, ForcePutQueue, JoinQueue, ListQueues, PauseQueue, PurgeQueue,
-    PutQueue, QueueDescription, QueuePage, QueueTopic, ResetQueue, WorkersFound,
-};
-pub use self::registry::{ConfigureSubject, RegisterSchema};
+pub use self::queue::*;
+pub use self::registry::*;
 pub use self::released::{CommitExtendedSegments, CreateScramToken, PutQueueWakeup, UnitExtension};
 pub use self::schedule::{RefillSchedule, ScheduleRefilled};
-pub use self::settings::{ChosenName, ClusterSettings, DescribeName};
-pub use self::table::{
-    CommitTable, FindOrphanTables, ListTables, MarkTable, PlanTable, TableFault, TablePage, TablePlan,
-    TableSummary, has_former_format, metadata_file_id,
-};
+pub use self::settings::*;
+pub use self::table::job::*;
+pub use self::table::*;
 pub use self::tails::{TAIL_SLICES_MAX, TAILS_MAX, TailChanges, TailFetch, TailSlice, TailUpdate, Tails};
-pub use self::token::{CreateToken, FindToken, TokenFound};
-pub use self::topic::{
-    AlterTopic, CreateTopic, DeletedTopicPage, DeletedTopicSummary, DescribeHoles, DescribeTopic,
-    FindUnexpired, ListDeletedTopics, ListTopics, PurgeTopic, TopicDescription, TopicPage, UndeleteTopic,
-};
+pub use self::token::*;
+pub use self::topic::*;
 pub use self::topic_config::attributes::{EntryAttributes, ValueType};
+pub use self::topic_config::ignored::*;
+pub use self::topic_config::kafka_value::*;
 pub use self::topic_config::table_types::{ColumnType, TABLE_TYPES_BYTES_MAX, TableTypes};
-pub use self::topic_config::{
-    CLEANUP_POLICY, DELETION_PROTECTION, KEY_PLACEMENT_ENFORCED, REPLICATION_FACTOR, REPLICATION_FACTOR_MAX,
-    TABLE_MODE_CDC, TIMESTAMP_LIMIT_SET, TablePartitioning, TopicConfig,
-};
-pub use self::transaction::{
-    EXTENDED_TRANSACTIONS_MAX, ExtendTransactions, REPORTED_WAITS_MAX, TransactionWaits, TransactionsExtended,
-};
+pub use self::topic_config::values::*;
+pub use self::topic_config::*;
+pub use self::transaction::admin::*;
+pub use self::transaction::waits::*;
+pub use self::transaction::*;
+pub use self::unit::*;
+pub use self::usage::*;
 pub use self::user::{AlterUsers, RecordLogin};
-pub use self::wakeup::{ListWakeups, PutWakeup, WakeupList, check_wakeup};
+pub use self::wakeup::*;
 
 /// Whether the simulation can enable deliberate bugs in the servers. One switch below both servers spares their crates a
 /// second build for the tests.

@@ -1,16 +1,15 @@
-//! Plans of merges.
+//! Merges.
+//!
+//! A worker reads slices, writes their records into a new object, and requests the replacement of the old slices, which
+//! succeeds only if they have not changed since the plan (compare-and-swap).
 
-use carnax_core::id::{Incarnation, LogIndex, TopicPartition};
+use carnax_core::id::{Incarnation, LogIndex, SegmentId, SegmentNumber, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::MergePart;
-use carnax_core::offset::Offset;
+use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-crate::calls! {
-    made by Frontends:
-    PlanMerge => MergePlan;
-}
+use crate::{SourceSlice, UnitSlice};
 
 /// Requests the next merge (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +20,7 @@ pub struct PlanMerge {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<LogIndex>,
     /// The bytes of source slices that the worker has memory for. The leader uses a value between `merge.bytes` and
-    /// [`MergePlan::BYTES_FACTOR_MAX`] times as much. Workers up to version 0.4 name none, and get one object per plan.
+    /// [`MergePlan::BYTES_FACTOR_MAX`] times as much.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<u64>,
 }
@@ -97,4 +96,79 @@ impl MergePlan {
         let base = part.slices.first().map_or(Offset::ZERO, |first| first.slice.base_offset);
         self.log_starts.iter().find(|(on, _)| *on == part.on).map_or(base, |(_, start)| base.max(*start))
     }
+}
+
+/// Adjacent slices of one partition that are merged into one slice.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MergePart {
+    pub on: TopicPartition,
+    /// Whether records have the log append time (`message.timestamp.type=LogAppendTime`). The merge writes it into the
+    /// batches, because the commit times of the old slices are lost.
+    #[serde(default)]
+    pub stamp: bool,
+    /// Slices in offset order; at least one. Aborted transactions may have left holes between them.
+    pub slices: Vec<SourceSlice>,
+}
+
+impl MergePart {
+    /// The replacement of all slices by one slice of a new object, which contains their records.
+    pub fn replaced_by(&self, new: &UnitSlice) -> ReplacedPart {
+        let slices = || self.slices.iter().map(|source| &source.slice);
+        ReplacedPart {
+            on: self.on,
+            base_offset: slices().map(|slice| slice.base_offset).min().unwrap_or(Offset::ZERO),
+            end_offset: slices().map(|slice| slice.end_offset).max().unwrap_or(Offset::ZERO),
+            sources: self.slices.iter().map(|source| source.segment).collect(),
+            bytes: new.bytes,
+            // Not the timestamp of the new slice: that is the append time if the topic uses it.
+            max_timestamp: slices().map(|slice| slice.max_timestamp).max().unwrap_or(Timestamp::EPOCH),
+        }
+    }
+}
+
+/// Replaces slices by those of a new object. Each part is decided separately, and rejected if its source slices no
+/// longer exist or are no longer adjacent.
+///
+/// Not idempotent: a retry returns `outcome_unknown`. The worker then requests a new plan; the object is either part of
+/// the log or will be collected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplaceSlices {
+    /// The incarnation under which the object was written.
+    pub incarnation: Incarnation,
+    /// The id of the new object; its time has the same limits as that of any segment.
+    pub segment: SegmentId,
+    /// Size of the object in bytes, including header and footer.
+    pub size: u64,
+    /// In order of partitions and offsets; below feature level 12, one part per partition. The object of a single part
+    /// has a key under [`merged`](SegmentKey::merged), others have a normal segment key.
+    pub parts: Vec<ReplacedPart>,
+}
+
+/// The new slice of a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplacedPart {
+    pub on: TopicPartition,
+    /// The first offset of the first source slice.
+    pub base_offset: Offset,
+    /// One past the last offset of the last source slice.
+    pub end_offset: Offset,
+    /// The segments of the source slices, in order.
+    pub sources: Vec<SegmentNumber>,
+    /// The position of the new slice in the object.
+    pub bytes: ByteRange,
+    /// Largest record timestamp.
+    pub max_timestamp: Timestamp,
+}
+
+/// The reply to [`ReplaceSlices`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlicesReplaced {
+    /// For each part, in order, whether it was replaced. If none was, the new object is dead.
+    pub replaced: Vec<bool>,
+}
+
+calls! {
+    made by Frontends:
+    PlanMerge => MergePlan;
+    ReplaceSlices => SlicesReplaced;
 }

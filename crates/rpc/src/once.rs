@@ -20,7 +20,7 @@ pub struct OnceKey {
     pub keep_millis: u64,
 }
 
-/// Finds the records in which the holder of a once key waits (linearizable read). Nodes before version 0.6 lack the call.
+/// Finds the records in which the holder of a once key waits (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindOnceRecords {
     pub topic: TopicId,
@@ -44,7 +44,6 @@ calls! {
 impl OnceKey {
     /// The most records that a unit can report as lost. A job has another one only in a queue where it has died.
     pub const LOST_RECORDS_MAX: usize = 16;
-    pub const LEVEL: u32 = crate::level::V0_5;
     pub const BYTES_MAX: usize = 1_024;
     pub const KEEP_MILLIS: RangeInclusive<u64> = 1_000..=366 * DAY_MILLIS;
     pub const KEEP_MILLIS_DEFAULT: u64 = DAY_MILLIS;
@@ -59,12 +58,12 @@ impl OnceKey {
         Self { digest: u128::from_be_bytes(*half), keep_millis }
     }
 
-    /// The feature level that it needs.
+    /// The feature level that introduced such a key.
     pub fn level(self) -> u32 {
         match self.keep_millis {
-            Self::WHILE_PENDING => crate::level::JOB_IDENTITY,
-            Self::UNTIL_START => crate::level::KEYS_UNTIL_START,
-            _ => Self::LEVEL,
+            Self::WHILE_PENDING => 15,
+            Self::UNTIL_START => 16,
+            _ => 14,
         }
     }
 

@@ -1,9 +1,10 @@
-//! Epochs of producers.
+//! Producers: epochs and accepted requests.
 
-use carnax_core::name::{ProducerId, TokenId, TransactionalId};
+use carnax_core::name::{ProducerId, TokenId};
+use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{ProducerDescription, ProducerPair, TransactionalProducerOpened};
+use crate::AppendedSlice;
 
 /// Increments the epoch of a producer, so that requests of earlier epochs can no longer be accepted, and returns the
 /// outcome of the previous epoch.
@@ -20,30 +21,58 @@ pub struct RaiseProducerEpoch {
     /// it again.
     #[serde(default)]
     pub from: Option<u32>,
-    /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
+    /// The token of the caller, for its share of the cluster's limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TokenId>,
 }
 
-/// Gives a transactional id to a producer (Kafka's `InitProducerId`): aborts its open transaction and raises its epoch.
+/// The current state of a producer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenTransactionalProducer {
-    pub id: TransactionalId,
-    /// Milliseconds after which a transaction is aborted; `invalid_value` unless it is 1 to
-    /// `kafka.transaction.timeout.max.ms`.
-    pub timeout_millis: u64,
-    /// The pair of a producer that continues (KIP-360). With the previous pair of the id, the reply has the current
-    /// one; any other pair of a known id is `fenced`.
-    pub pair: Option<ProducerPair>,
-    /// A random number. A repetition with the same number changes nothing.
-    pub attempt: u64,
-    /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<TokenId>,
+pub struct ProducerDescription {
+    /// The current epoch; lower epochs are fenced.
+    pub epoch: u32,
+    /// The last accepted sequence of the epoch; `None` if there is none.
+    #[serde(default)]
+    pub last_sequence: Option<u128>,
+    /// The previous epoch; present until a request is accepted in the current epoch.
+    #[serde(default)]
+    pub before: Option<FencedEpoch>,
+    /// Log time of the last change.
+    pub last_seen: Timestamp,
+}
+
+/// The accepted requests of a fenced epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FencedEpoch {
+    pub epoch: u32,
+    /// The last accepted sequence; no later one will be accepted. `None` if there is none.
+    pub last_sequence: Option<u128>,
+    /// The stored replies to its last requests, by ascending sequence; at most
+    /// [`PRODUCER_REPLIES`](carnax_core::limits::PRODUCER_REPLIES).
+    #[serde(default)]
+    pub replies: Vec<KeptReply>,
+}
+
+/// The stored reply to an accepted unit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptReply {
+    /// The sequence of the unit.
+    pub sequence: u128,
+    /// The assigned offsets.
+    pub slices: Vec<AppendedSlice>,
+    /// Log time of the command that accepted the unit.
+    pub append_time: Timestamp,
+}
+
+/// Returns the state of a producer (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribeProducer {
+    /// The producer id. An unknown or expired producer is `unknown_producer`.
+    pub producer: ProducerId,
 }
 
 calls! {
     made by Frontends:
     RaiseProducerEpoch => ProducerDescription;
-    OpenTransactionalProducer => TransactionalProducerOpened;
+    DescribeProducer => ProducerDescription;
 }

@@ -1,19 +1,37 @@
-//! The definitions of queues.
+//! Queues: groups whose workers lease single messages instead of owning partitions. Feature level 12.
+//!
+//! A *message* is a record of one of the queue's topics. The records stay in the topics; a queue stores only which
+//! offsets are not finished.
+//!
+//! ```text
+//!  new ──receive──▶ leased ──acknowledge──▶ finished ◀──copy to the dead-letter topic──┐
+//!                   ▲  │ │                                                             │
+//!           receive │  │ └──reject, or the last allowed lease ends──▶ dead ────────────┘
+//!                   │  ▼ release, or the lease ends
+//!                  waiting
+//! ```
+//!
+//! Queues and consumer groups share one namespace: a call that would create one under the name of the other fails with
+//! `conflict`.
 
 pub(crate) mod combined;
 pub(crate) mod config;
+pub(crate) mod dead_letter;
+pub(crate) mod member;
 pub(crate) mod messages;
+pub(crate) mod receive;
 pub(crate) mod settlement;
 pub(crate) mod single;
 
 use std::collections::BTreeMap;
 
-use carnax_core::id::TopicId;
-use carnax_core::name::{GroupName, MemberId, TokenId};
+use carnax_core::id::{TopicId, TopicPartition};
+use carnax_core::name::{GroupName, TokenId};
+use carnax_core::offset::Offset;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{MemberAssignment, QueueCounts, QueueMemberDescription, QueuePartition, QueueReset, QueueStart};
+use crate::{QueueMemberDescription, QueueStart, QueueTotals};
 
 /// Creates or changes a queue. Idempotent.
 ///
@@ -37,86 +55,6 @@ pub struct PutQueue {
     pub token: Option<TokenId>,
 }
 
-/// Creates a queue, or adds the topics that it lacks. Idempotent, and fails like [`PutQueue`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeclareQueue {
-    /// For an existing queue, `config` is ignored, and `start` applies only to the added topics.
-    pub definition: PutQueue,
-}
-
-/// As [`PutQueue`], but discards the dead letters where that fails with the reason `dead_jobs`. Feature level 16.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ForcePutQueue {
-    pub definition: PutQueue,
-}
-
-/// Cancels the unfinished messages of a queue below the stable offsets, and discards its dead ones.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PurgeQueue {
-    pub queue: GroupName,
-}
-
-/// Selects the queues whose workers have recently called the leader. Served by the leader, without a log entry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FindWorkers {
-    pub queues: Vec<GroupName>,
-}
-
-/// The reply to [`FindWorkers`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WorkersFound {
-    pub queues: Vec<GroupName>,
-}
-
-/// Moves the position of a queue. In the affected partitions, all leases, delivery counts, cancellations and dead messages
-/// are removed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResetQueue {
-    /// The queue; `queue_not_found` if it does not exist.
-    pub queue: GroupName,
-    pub to: QueueReset,
-    /// Whether to fail with `group_not_empty` if the queue has members.
-    #[serde(default)]
-    pub only_if_empty: bool,
-    /// The access token of the caller.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<TokenId>,
-}
-
-/// Stops or resumes the deliveries of a queue. Idempotent.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PauseQueue {
-    pub queue: GroupName,
-    pub paused: bool,
-}
-
-/// Joins a queue, or changes the subscription of a member. Creates the queue if it does not exist, and adds the topics
-/// to it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinQueue {
-    pub queue: GroupName,
-    /// The member id, chosen by the client.
-    pub member: MemberId,
-    /// The epoch of a member that changes its subscription, checked as in `HeartbeatQueue`. `None` for one that joins.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub epoch: Option<u32>,
-    /// A description of the client, for operators. Like `host` and `rack`, at most
-    /// `ADDRESS_BYTES_MAX` bytes.
-    pub client: String,
-    /// The address of the client.
-    pub host: String,
-    /// The rack of the client.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rack: Option<String>,
-    /// The subscribed topics; they need not exist yet.
-    pub topics: Vec<TopicName>,
-    /// Milliseconds without a heartbeat after which the member is removed.
-    pub session_timeout_millis: u64,
-    /// The access token of the caller.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<TokenId>,
-}
-
 /// Returns the state of a queue (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeQueue {
@@ -135,7 +73,7 @@ pub struct QueueDescription {
     pub version: u64,
     /// Topics in order of their names.
     pub topics: Vec<QueueTopic>,
-    /// The topic for new jobs. Absent below feature level 15.
+    /// The topic for new jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_topic: Option<TopicName>,
     pub start: QueueStart,
@@ -187,6 +125,51 @@ pub struct QueueDescription {
     pub members: Vec<QueueMemberDescription>,
 }
 
+/// A topic of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueTopic {
+    pub name: TopicName,
+    /// `None` while no topic has the name.
+    pub id: Option<TopicId>,
+    /// Number of partitions; 0 without an id.
+    pub partitions: u32,
+    /// Whether a Kafka client has added it, and no [`PutQueue`] names it.
+    #[serde(default)]
+    pub implicit: bool,
+}
+
+/// Numbers of messages of a queue. Offsets without a record count as messages until a receive has passed them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueCounts {
+    /// Messages that wait for a worker: new, released, or with an expired lease.
+    pub backlog: u64,
+    /// The part of the backlog that was released with a delay that has not passed.
+    pub delayed: u64,
+    /// Messages with a lease that has not expired.
+    pub leased: u64,
+    /// Dead messages that are not in the dead-letter topic yet.
+    pub dead: u64,
+    /// Milliseconds since the oldest unfinished message was appended; 0 if there is none. After a merge of its object, the
+    /// time counts from the merge, or from when the message became the oldest if that is earlier.
+    pub oldest_age_ms: u64,
+    /// Totals since the creation of the queue.
+    pub totals: QueueTotals,
+}
+
+/// The position of a queue in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuePartition {
+    pub on: TopicPartition,
+    /// The first unfinished offset (Kafka's share-partition start offset).
+    pub start: Offset,
+    /// The first offset that was neither delivered nor read ahead.
+    pub next: Offset,
+    /// One past the last committed offset.
+    pub high_watermark: Offset,
+    /// Number of unfinished messages, including those from `next` on.
+    pub lag: u64,
+}
+
 /// Lists queues in order of their names (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListQueues {
@@ -209,29 +192,93 @@ pub struct QueuePage {
     pub more: bool,
 }
 
-/// A topic of a queue.
+/// Moves the position of a queue. In the affected partitions, all leases, delivery counts, cancellations and dead messages
+/// are removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QueueTopic {
-    pub name: TopicName,
-    /// `None` while no topic has the name.
-    pub id: Option<TopicId>,
-    /// Number of partitions; 0 without an id.
-    pub partitions: u32,
-    /// Whether a Kafka client has added it, and no [`PutQueue`] names it.
+pub struct ResetQueue {
+    /// The queue; `queue_not_found` if it does not exist.
+    pub queue: GroupName,
+    pub to: QueueReset,
+    /// Whether to fail with `group_not_empty` if the queue has members.
     #[serde(default)]
-    pub implicit: bool,
+    pub only_if_empty: bool,
+    /// The access token of the caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
+}
+
+/// The new position of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QueueReset {
+    /// The same position in all partitions.
+    All(QueueStart),
+    /// The next offset to deliver in some partitions, limited to their log start and high watermark. Topics that the
+    /// queue does not have are added. At most [`QUEUE_REQUEST_PARTITIONS_MAX`](carnax_core::limits::QUEUE_REQUEST_PARTITIONS_MAX).
+    Offsets(Vec<(TopicPartition, Offset)>),
+    /// Removes these topics from the queue; `group_not_empty` if a member subscribes to one. Other names are ignored.
+    WithoutTopics(Vec<TopicName>),
+}
+
+/// Deletes a queue, but not its topics; `group_not_empty` if it has members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteQueue {
+    /// The queue; `queue_not_found` if it does not exist.
+    pub queue: GroupName,
+}
+
+/// The reply to [`DeleteQueue`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedQueue {}
+
+/// Creates a queue, or adds the topics that it lacks. Idempotent, and fails like [`PutQueue`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeclareQueue {
+    /// For an existing queue, `config` is ignored, and `start` applies only to the added topics.
+    pub definition: PutQueue,
+}
+
+/// As [`PutQueue`], but discards the dead letters where that fails with the reason `dead_jobs`. Feature level 16.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForcePutQueue {
+    pub definition: PutQueue,
+}
+
+/// Cancels the unfinished messages of a queue below the stable offsets, and discards its dead ones.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeQueue {
+    pub queue: GroupName,
+}
+
+/// Selects the queues whose workers have recently called the leader. Served by the leader, without a log entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindWorkers {
+    pub queues: Vec<GroupName>,
+}
+
+/// The reply to [`FindWorkers`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkersFound {
+    pub queues: Vec<GroupName>,
+}
+
+/// Stops or resumes the deliveries of a queue. Idempotent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseQueue {
+    pub queue: GroupName,
+    pub paused: bool,
 }
 
 calls! {
     made by Frontends:
     PutQueue => QueueDescription;
+    DescribeQueue => QueueDescription;
+    ListQueues => QueuePage;
+    ResetQueue => QueueDescription;
+    DeleteQueue => DeletedQueue;
     DeclareQueue => QueueDescription;
     ForcePutQueue => QueueDescription;
-    ResetQueue => QueueDescription;
     PurgeQueue => QueueDescription;
     FindWorkers => WorkersFound;
     PauseQueue => QueueDescription;
-    JoinQueue => MemberAssignment;
-    DescribeQueue => QueueDescription;
-    ListQueues => QueuePage;
 }

@@ -11,7 +11,7 @@ pub const QUOTA_USES_MAX: usize = 10_000;
 /// Size of the name of a quota. The leader ignores longer ones.
 pub const QUOTA_NAME_BYTES_MAX: usize = 128;
 
-/// Adds what a frontend has used to buckets in the memory of the leader. Nodes up to version 0.4 lack the call.
+/// Adds what a frontend has used to buckets in the memory of the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareQuotas {
     pub uses: Vec<QuotaUse>,

@@ -1,28 +1,16 @@
-//! What the releases up to 0.3 wrote or send. Nothing is added here.
-//!
-//! Version 0.3 extended calls by wrapping them. Its nodes ignore the same values as fields of the current messages, so
-//! commands with these values are wrapped on the wire, and in the log up to feature level 12.
-
-#![allow(deprecated, reason = "this module reads and writes the released messages")]
-
-use std::collections::BTreeMap;
+//! Three commands that wrap a current one with further fields. Log entries have them up to feature level 12, and frontends of
+//! release 0.7 still send them. Nothing is added here.
 
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::TopicPartition;
-pub use carnax_core::metadata::{AnnounceFrontend, FetchPlans, HealthReported, PlanFetches, ReportHealth};
-use carnax_core::name::{GroupName, WakeupName};
-use carnax_core::offset::Offset;
+use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CommitSegments, CreateToken, FetchOffsets, OffsetPage, PutWakeup, RankedFrontends, SegmentsCommitted,
-    TokenDescription, TopicDescription, TopicRef, UnitSettlement, UnitTransaction, WakeupDescription,
-    WakeupList,
+    CommitSegments, CreateToken, PutWakeup, SegmentsCommitted, TokenDescription, UnitSettlement,
+    UnitTransaction, WakeupDescription,
 };
-
-pub(crate) type ReleasedTopicConfig = carnax_core::topic::ExtendedTopicConfig;
 
 macro_rules! wrappers {
     ($($name:ident { $($field:ident: $type:ty),* })*) => {
@@ -37,13 +25,6 @@ wrappers! {
     CommitExtendedSegments { commit: CommitSegments, extensions: Vec<UnitExtension> }
     CreateScramToken { token: CreateToken, keys: ScramKeys }
     PutQueueWakeup { wakeup: PutWakeup, queue: GroupName }
-    ReportLoad { frontend: AnnounceFrontend, load: u64, ranks: Option<u32> }
-    ListQueueWakeups { topic: TopicRef }
-    QueueWakeupList { list: WakeupList, queues: BTreeMap<WakeupName, GroupName> }
-    DescribeTopicEnds { topic: TopicRef }
-    TopicEnds { topic: TopicDescription, ends: Vec<Offset> }
-    FetchStableOffsets { offsets: FetchOffsets }
-    StableOffsetPage { page: OffsetPage, pending: Vec<TopicPartition> }
 }
 
 calls! {
@@ -51,10 +32,6 @@ calls! {
     CommitExtendedSegments => SegmentsCommitted;
     CreateScramToken => TokenDescription;
     PutQueueWakeup => WakeupDescription;
-    ReportLoad => RankedFrontends;
-    ListQueueWakeups => QueueWakeupList;
-    DescribeTopicEnds => TopicEnds;
-    FetchStableOffsets => StableOffsetPage;
 }
 
 /// Fields of the unit at a position in a segment commit.

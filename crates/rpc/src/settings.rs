@@ -1,13 +1,15 @@
 //! The cluster settings. `docs/reference/cluster-settings.md` explains each of them.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::{ClusterSettings as Released, InvalidSetting};
-use carnax_core::topic::{AppendDurability, ConfigEntries, InvalidConfig};
+use carnax_core::topic::ConfigEntries;
 use carnax_core::usage::Prices;
 use serde::{Deserialize, Serialize};
+
+use crate::{AppendDurability, InvalidConfig};
 
 /// In milliseconds.
 const DAY: u64 = 24 * 60 * 60 * 1_000;
@@ -16,8 +18,30 @@ const INLINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const NAME_BYTES_MAX: usize = 64;
 /// The value of a setting that the cluster chooses.
 const AUTO: &str = "auto";
+/// A thousand dollars.
+const PRICE_MAX: u64 = 1_000_000_000_000;
+/// The feature level that introduced the prices of the object store.
+const PRICES_LEVEL: u32 = 6;
 
-/// Returns the setting `cluster.name` from the state of the called node; needs no quorum. Nodes up to version 0.6 lack the call.
+/// Changes cluster settings. Absent entries remain unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlterSettings {
+    /// Entries to set, or to reset to their default (`None`).
+    pub entries: BTreeMap<String, Option<String>>,
+}
+
+/// Returns the cluster settings (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribeSettings {}
+
+/// Explicitly set entries, without the defaults.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsDescription {
+    /// Values by name, as text.
+    pub entries: ConfigEntries,
+}
+
+/// Returns the setting `cluster.name` from the state of the called node; needs no quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeName {}
 
@@ -29,7 +53,39 @@ pub struct ChosenName {
 
 calls! {
     made by Frontends:
+    AlterSettings => SettingsDescription;
+    DescribeSettings => SettingsDescription;
     DescribeName => ChosenName;
+}
+
+/// An invalid cluster setting.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSetting {
+    /// The setting does not exist.
+    #[error("unknown cluster setting {0:?}, expected one of {known}", known = Vec::from_iter(ClusterSettings::default_entries().into_keys()).join(", "))]
+    Unknown(String),
+    /// The value is not a number in the allowed range.
+    #[error("invalid value {value:?} for {name}, expected a whole number from {min} to {max}")]
+    OutOfRange {
+        /// The name of the setting.
+        name: &'static str,
+        /// The given value.
+        value: String,
+        /// The minimum value.
+        min: u64,
+        /// The maximum value.
+        max: u64,
+    },
+    /// Orphans would be deleted while they can still be committed.
+    #[error(
+        "orphan.age.ms ({orphan_age:?}) must be larger than commit.deadline.ms ({commit_deadline:?}): set both"
+    )]
+    OrphansTooYoung {
+        /// The value of `orphan.age.ms`.
+        orphan_age: Duration,
+        /// The value of `commit.deadline.ms`.
+        commit_deadline: Duration,
+    },
 }
 
 /// A row has the name of a setting, its field and default, the feature level that introduced it, and its range. The
@@ -55,29 +111,26 @@ macro_rules! settings {
             pub fn level_of(name: &str) -> Option<u32> {
                 match name {
                     $($name => Some($level),)*
-                    Self::NAME => Some(crate::level::V0_7),
-                    _ => Released::level_of(name),
+                    Self::TOPIC_DURABILITY => Some(12),
+                    Self::NAME => Some(16),
+                    _ => prices_by_name(&mut Prices::default()).any(|(known, _)| known == name).then_some(PRICES_LEVEL),
                 }
             }
 
             /// The settings of this struct with their effective values.
-            pub fn to_entries(self) -> ConfigEntries {
-                let mut entries = Released { prices: self.prices, ..Released::default() }.to_entries();
-                entries.extend([$(($name.to_owned(), self.$field.text())),*]);
+            pub fn to_entries(mut self) -> ConfigEntries {
+                let mut entries = ConfigEntries::from([$(($name.to_owned(), self.$field.text())),*]);
+                entries.extend(prices_by_name(&mut self.prices).map(|(name, price)| (name.to_owned(), price.text())));
                 entries
             }
 
             fn each_from(entries: &ConfigEntries) -> Result<Self, InvalidSetting> {
                 let mut settings = Self::default();
-                let mut others = ConfigEntries::new();
                 for (name, value) in entries {
                     match name.as_str() {
                         $($name => settings.$field = Value::parse($name, value, $range)?,)*
-                        Self::NAME => {}
-                        _ => {
-                            others.insert(name.clone(), value.clone());
-                            settings.prices = Released::from_entries(&others)?.prices;
-                        }
+                        Self::NAME | Self::TOPIC_DURABILITY => {}
+                        _ => set_price(&mut settings.prices, name, value)?,
                     }
                 }
                 Ok(settings)
@@ -119,7 +172,7 @@ settings! {
     "orphan.scan.interval.ms" => orphan_scan_interval: Duration = hours(6), level 4, 1_000..=366 * DAY;
     "page.slices" => page_slices: u64 = limits::PAGE_SLICES, level 5, 2..=limits::PAGE_SLICES_MAX as u64;
     /// One GB from one zone to another, on AWS.
-    "price.zone.gb.nanodollars" => zone_gb_price: u64 = 20_000_000, level 16, 0..=1_000_000_000_000;
+    "price.zone.gb.nanodollars" => zone_gb_price: u64 = 20_000_000, level 16, 0..=PRICE_MAX;
     "producer.max" => producers_max: u64 = 100_000, level 2, 0..=10_000_000;
     "producer.window.ms" => producer_window: Duration = hours(7 * 24), level 2, 1_000..=366 * DAY;
     "queue.commands.per.second" => queue_commands_per_second: u64 = 10_000, level 12, 1..=1_000_000;
@@ -131,7 +184,7 @@ settings! {
 
 impl ClusterSettings {
     /// The setting that new topics get as their `append.durability`; see [`topic_durability`](Self::topic_durability).
-    pub const TOPIC_DURABILITY: &str = Released::TOPIC_DURABILITY;
+    pub const TOPIC_DURABILITY: &str = "topic.default.append.durability";
     /// The setting that names the cluster for people; see [`name`](Self::name).
     pub const NAME: &str = "cluster.name";
 
@@ -151,17 +204,11 @@ impl ClusterSettings {
     /// Validates each entry separately, for callers that do not know the other entries.
     ///
     /// # Errors
-    /// A message about the first invalid entry. Unlike [`InvalidSetting`], it lists the names of this version.
+    /// A message about the first invalid entry.
     pub fn check_each(entries: &ConfigEntries) -> Result<(), String> {
         Self::topic_durability(entries).map_err(|error| error.to_string())?;
         Self::name(entries).map_err(|error| error.to_string())?;
-        Self::each_from(entries).map(drop).map_err(|error| match error {
-            InvalidSetting::Unknown(name) => {
-                let known: Vec<String> = Self::default_entries().into_keys().collect();
-                format!("unknown cluster setting {name:?}, expected one of {}", known.join(", "))
-            }
-            error => error.to_string(),
-        })
+        Self::each_from(entries).map(drop).map_err(|error| error.to_string())
     }
 
     /// The value of [`TOPIC_DURABILITY`](Self::TOPIC_DURABILITY).
@@ -169,7 +216,12 @@ impl ClusterSettings {
     /// # Errors
     /// The entry is neither `bucket` nor `quorum`.
     pub fn topic_durability(entries: &ConfigEntries) -> Result<AppendDurability, InvalidConfig> {
-        Released::topic_durability(entries)
+        let Some(value) = entries.get(Self::TOPIC_DURABILITY) else { return Ok(AppendDurability::Bucket) };
+        AppendDurability::parse(value).ok_or_else(|| InvalidConfig::InvalidValue {
+            name: Self::TOPIC_DURABILITY,
+            expects: "bucket or quorum",
+            value: value.chars().take(100).collect(),
+        })
     }
 
     /// The value of [`NAME`](Self::NAME), unless it is empty.
@@ -189,11 +241,30 @@ impl ClusterSettings {
 
     /// All settings with their defaults.
     pub fn default_entries() -> ConfigEntries {
-        let mut entries = Released::default_entries();
-        entries.extend(Self::default().to_entries());
+        let mut entries = Self::default().to_entries();
+        entries.insert(Self::TOPIC_DURABILITY.to_owned(), AppendDurability::Bucket.as_str().to_owned());
         entries.insert(Self::NAME.to_owned(), String::new());
         entries
     }
+}
+
+fn prices_by_name(prices: &mut Prices) -> impl Iterator<Item = (&'static str, &mut u64)> {
+    [
+        ("price.delete.nanodollars", &mut prices.delete),
+        ("price.get.nanodollars", &mut prices.get),
+        ("price.gib.month.nanodollars", &mut prices.gib_month),
+        ("price.head.nanodollars", &mut prices.head),
+        ("price.list.nanodollars", &mut prices.list),
+        ("price.put.nanodollars", &mut prices.put),
+    ]
+    .into_iter()
+}
+
+fn set_price(prices: &mut Prices, name: &str, value: &str) -> Result<(), InvalidSetting> {
+    let unknown = || InvalidSetting::Unknown(name.chars().take(100).collect());
+    let (name, price) = prices_by_name(prices).find(|(known, _)| *known == name).ok_or_else(unknown)?;
+    *price = u64::parse(name, value, 0..=PRICE_MAX)?;
+    Ok(())
 }
 
 /// The type of a field.
@@ -241,4 +312,36 @@ impl Value for Duration {
 
 const fn hours(hours: u64) -> Duration {
     Duration::from_secs(hours * 60 * 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_round_trip_and_invalid_ones_are_rejected() {
+        let defaults = ClusterSettings::default();
+        assert_eq!(ClusterSettings::from_entries(&defaults.to_entries()), Ok(defaults));
+        assert!(
+            ClusterSettings::default_entries().keys().all(|name| ClusterSettings::level_of(name).is_some())
+        );
+        let read = |name: &str, value: &str| {
+            ClusterSettings::from_entries(&[(name.to_owned(), value.to_owned())].into())
+        };
+        assert_eq!(read("producer.max", "7").map(|settings| settings.producers_max), Ok(7));
+        assert_eq!(read("price.put.nanodollars", "7").map(|settings| settings.prices.put), Ok(7));
+        assert!(matches!(read("producer.size", "7"), Err(InvalidSetting::Unknown(_))));
+        assert!(matches!(read("orphan.age.ms", "900000"), Err(InvalidSetting::OrphansTooYoung { .. })));
+        assert_eq!(
+            read("orphan.age.ms", "900001").map(|settings| settings.orphan_age.as_millis()),
+            Ok(900_001)
+        );
+        assert!(matches!(read("commit.deadline.ms", "900001"), Err(InvalidSetting::OutOfRange { .. })));
+        for wrong in ["", "-1", "999", "1e4", "99999999999999999999"] {
+            assert!(
+                matches!(read("producer.window.ms", wrong), Err(InvalidSetting::OutOfRange { .. })),
+                "{wrong}"
+            );
+        }
+    }
 }

@@ -1,29 +1,18 @@
-//! The tables of topics.
+//! Tables: copies of topics that query engines read.
+//!
+//! The metadata nodes store the current version of a table and the offsets that it contains. [`CommitTable`] changes both,
+//! so each record is exported exactly once, with or without a lease. A table is created when its topic gets a `table.mode`
+//! other than `off`.
 
-use carnax_core::id::{Incarnation, LogIndex, TableFileId, TableId};
+pub(crate) mod job;
+
+use carnax_core::id::{Incarnation, TableId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{TableChanged, TablePartition, TableSchedule, TableVersion, TopicDescription, TopicRef, level};
-
-/// Returns the id of a metadata file that is written at a feature level. The id shows the format of the file, so the metadata nodes
-/// know which tables need a new version after an upgrade.
-pub fn metadata_file_id(file: TableFileId, feature_level: u32) -> TableFileId {
-    if feature_level >= level::PROTECTED_TABLES {
-        file.into_protected()
-    } else if feature_level >= level::STANDALONE_METADATA {
-        file.into_uuid()
-    } else {
-        file
-    }
-}
-
-/// Whether the metadata file of a version has the format of a lower feature level.
-pub fn has_former_format(version: TableVersion, feature_level: u32) -> bool {
-    version.file != metadata_file_id(version.file, feature_level)
-}
+use crate::{TableVersion, TopicDescription, TopicRef};
 
 /// Returns a table and the offsets of its topic, from one state (linearizable read at the leader).
 ///
@@ -31,7 +20,7 @@ pub fn has_former_format(version: TableVersion, feature_level: u32) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanTable {
     pub topic: TopicRef,
-    /// Asks exports to wait for the caller's commit. Nodes up to version 0.5 ignore it.
+    /// Asks exports to wait for the caller's commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub claims: bool,
 }
@@ -52,10 +41,10 @@ pub struct TablePlan {
     /// As in the last table commit. From level 13 on, `not_before` is in the past, and only set while data files contain
     /// deleted rows: none of them was deleted before that time.
     pub schedule: TableSchedule,
-    /// The feature level; 0 from nodes of version 0.3.
+    /// The feature level.
     #[serde(default)]
     pub level: u32,
-    /// No record of the backlog became readable later. `None` without a backlog, and from nodes up to version 0.4.
+    /// No record of the backlog became readable later. `None` without a backlog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog_until: Option<Timestamp>,
     /// Rows that expire after this time stay.
@@ -71,7 +60,7 @@ pub struct TablePlan {
 pub struct TableSummary {
     pub id: TableId,
     pub topic: TopicName,
-    /// `Columns` also for `cdc`, which version 0.3 could not read.
+    /// `Columns` also for `cdc`.
     pub mode: TableMode,
     /// The version that the next table commit follows; `None` before the first one.
     pub version: Option<TableVersion>,
@@ -84,7 +73,7 @@ pub struct TableSummary {
     /// Whether the table was created with `table.mode=cdc`.
     #[serde(default)]
     pub is_cdc: bool,
-    /// Whether the topic has key compaction; false from nodes up to version 0.5.
+    /// Whether the topic has key compaction.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_compacted: bool,
     /// Why the table is not complete.
@@ -93,34 +82,44 @@ pub struct TableSummary {
     /// Consecutive failed jobs.
     #[serde(default)]
     pub failures: u32,
-    /// Milliseconds since the newest record of the topic was appended. `None` if it has no records, and from nodes up to
-    /// version 0.5.
+    /// Milliseconds since the newest record of the topic was appended. `None` if it has no records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_event_age_ms: Option<u64>,
 }
 
-/// Why a table is not complete. Its metadata file has the causes.
+/// The offsets of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TableFault {
-    /// Records have no rows, because an operator has skipped them or paused the export. This raises no concern.
-    Skipped,
-    /// Rows or values may differ from the source.
-    Uncertain,
-    /// The export cannot pass a record.
-    Stopped,
+pub struct TablePartition {
+    pub log_start: Offset,
+    /// The first offset that is not exported. It is below the log start if records were deleted while the table was paused.
+    pub exported: Offset,
+    pub stable: Offset,
+    /// Below this offset, key compaction has left one record of each key.
+    pub clean_until: Offset,
 }
 
-/// Makes an uploaded version the current one. [The released request](carnax_core::metadata::CommitTable) describes the
-/// other fields and the errors.
+/// Makes an uploaded version the current one. A repeat succeeds until another version follows.
+///
+/// | error | cause |
+/// |---|---|
+/// | `conflict` | the version does not follow the current one, or a rebuild has an offset below the log start |
+/// | `stale_segment` | a new file is older than `commit.deadline.ms`, or its time is in the future |
+/// | `invalid_value` | an offset decreases, or is above the stable offset |
+/// | `table_not_found`, `stale_incarnation` | the table was dropped, or the cluster restored |
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitTable {
     pub incarnation: Incarnation,
     pub table: TableId,
+    /// Its number is that of the planned version plus 1.
     pub version: TableVersion,
+    /// The earliest time in the ids of the files that this version adds.
     pub oldest_file: Timestamp,
+    /// The exported offset of each partition of the plan.
     pub offsets: Vec<Offset>,
+    /// Whether the version starts a rebuild: it has none of the earlier rows, and offsets may decrease. Workers then export
+    /// without waiting for the interval.
     pub restart: bool,
+    /// The log time of the plan, if `offsets` are its stable offsets.
     pub complete_at: Option<Timestamp>,
     pub schedule: TableSchedule,
     /// Why this version is not complete; from level 14 on.
@@ -131,26 +130,28 @@ pub struct CommitTable {
     pub returns_to: Option<Timestamp>,
 }
 
-/// Ends a sweep, and sets the next mark if files may remain. Has no effect if the table has another mark by now.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MarkTable {
-    pub incarnation: Incarnation,
-    pub table: TableId,
-    /// The mark of the finished sweep.
-    pub swept: LogIndex,
-    /// Whether it has deleted nothing, because a marked version is damaged. Lower levels than 16 ignore it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_damaged: bool,
+/// The facts about a version that decide when workers are needed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableSchedule {
+    /// Whether files wait for a merge.
+    pub needs_merge: bool,
+    /// The first file expires when this time is more than `table.retention.ms` ago.
+    pub expires_from: Option<Timestamp>,
+    /// No export is due before this log time, except in a rebuild.
+    pub not_before: Option<Timestamp>,
+    /// Whether the export cannot continue until key compaction has reached the exported offsets.
+    pub needs_compaction: bool,
 }
 
-/// Returns the tables among the candidates that the cluster does not have and never will (linearizable read). No sweep
-/// deletes their files.
+/// Removes the table of a topic and resets `table.mode`. Sweeps delete its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FindOrphanTables {
-    pub incarnation: Incarnation,
-    /// At most [`FIND_ORPHANS_MAX`](carnax_core::limits::FIND_ORPHANS_MAX).
-    pub candidates: Vec<TableId>,
+pub struct DropTable {
+    pub topic: TopicRef,
 }
+
+/// The reply to the commands that change a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableChanged {}
 
 /// Lists tables, also paused ones, in order of their topic names (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,11 +170,32 @@ pub struct TablePage {
     pub dropped: Vec<TableId>,
 }
 
+/// Why a table is not complete. Its metadata file has the causes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TableFault {
+    /// Records have no rows, because an operator has skipped them or paused the export. This raises no concern.
+    Skipped,
+    /// Rows or values may differ from the source.
+    Uncertain,
+    /// The export cannot pass a record.
+    Stopped,
+}
+
+/// Returns the tables among the candidates that the cluster does not have and never will (linearizable read). No sweep
+/// deletes their files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindOrphanTables {
+    pub incarnation: Incarnation,
+    /// At most [`FIND_ORPHANS_MAX`](carnax_core::limits::FIND_ORPHANS_MAX).
+    pub candidates: Vec<TableId>,
+}
+
 calls! {
     made by Frontends:
     PlanTable => TablePlan;
-    ListTables => TablePage;
     CommitTable => TableChanged;
-    MarkTable => TableChanged;
+    DropTable => TableChanged;
+    ListTables => TablePage;
     FindOrphanTables => Vec<TableId>;
 }

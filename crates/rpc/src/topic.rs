@@ -8,8 +8,8 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use serde::{Deserialize, Serialize};
 
+use crate::TopicRef;
 use crate::mirror::TopicMirror;
-use crate::{DeletedTopic, PartitionOffsets, TopicRef};
 
 /// Creates a topic. Idempotent: returns an existing topic with the same configuration; a different one is
 /// `topic_exists`.
@@ -21,7 +21,7 @@ pub struct CreateTopic {
     /// Entries that differ from the defaults.
     #[serde(default)]
     pub config: ConfigEntries,
-    /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
+    /// The token of the caller, for its share of the cluster's limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TokenId>,
 }
@@ -36,6 +36,19 @@ pub struct AlterTopic {
     /// Entries to set, or to reset to their default (`None`).
     #[serde(default)]
     pub config: std::collections::BTreeMap<String, Option<String>>,
+}
+
+/// Deletes a topic with all its records. Its id is never reused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteTopic {
+    pub topic: TopicRef,
+}
+
+/// The reply to [`DeleteTopic`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedTopic {
+    /// The id of the deleted topic.
+    pub topic_id: TopicId,
 }
 
 /// Returns a topic (linearizable read).
@@ -57,7 +70,7 @@ pub struct ListTopics {
     #[serde(default)]
     pub after: Option<TopicName>,
     pub limit: u32,
-    /// Returns only topics with these ids, if there are any. Ignored by versions before feature level 9.
+    /// Returns only topics with these ids, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ids: Vec<TopicId>,
 }
@@ -85,7 +98,7 @@ pub struct TopicDescription {
     /// Whether the `CreateTopic` created the topic; false if it existed.
     #[serde(default)]
     pub newly_created: bool,
-    /// The next offset to be assigned in each partition of `offsets`; empty from nodes before version 0.4.
+    /// The next offset to be assigned in each partition of `offsets`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ends: Vec<Offset>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,7 +114,40 @@ impl TopicDescription {
     }
 }
 
-/// Returns a topic with the offsets and the holes of its partitions (linearizable read). Added in version 0.7.
+/// The offsets and size of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionOffsets {
+    /// The first readable offset.
+    pub log_start: Offset,
+    /// One past the last committed offset.
+    pub high_watermark: Offset,
+    /// Bytes of live slices.
+    pub bytes: u64,
+    /// Number of live slices.
+    pub slices: u64,
+    /// The first offset whose record may not be in the object store yet, neither in an object nor in the archive of the log;
+    /// `None` if all are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_until: Option<Offset>,
+}
+
+/// Advances the log start of a partition, so that earlier records can no longer be read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrimPartition {
+    pub topic: TopicRef,
+    pub partition: PartitionIndex,
+    /// The new first readable offset, at most the high watermark. An offset below the log start has no effect.
+    pub before: Offset,
+}
+
+/// The reply to [`TrimPartition`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrimmedPartition {
+    /// The new first readable offset.
+    pub log_start: Offset,
+}
+
+/// Returns a topic with the offsets and the holes of its partitions (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeHoles {
     pub topic: TopicRef,
@@ -163,10 +209,12 @@ calls! {
     made by Frontends:
     CreateTopic => TopicDescription;
     AlterTopic => TopicDescription;
+    DeleteTopic => DeletedTopic;
     DescribeTopic => TopicDescription;
+    ListTopics => TopicPage;
+    TrimPartition => TrimmedPartition;
     DescribeHoles => TopicDescription;
     FindUnexpired => Vec<Offset>;
-    ListTopics => TopicPage;
     ListDeletedTopics => DeletedTopicPage;
     UndeleteTopic => TopicDescription;
     PurgeTopic => DeletedTopic;

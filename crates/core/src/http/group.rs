@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::atomic::some;
 use crate::id::{PartitionIndex, TopicId};
-use crate::metadata::{AssignedTopic, Assignor, GroupPhase, GroupSummary};
 use crate::name::{GroupName, MemberId, TopicPattern};
 use crate::offset::Offset;
 use crate::time::Timestamp;
@@ -325,4 +324,64 @@ pub struct AlterSettingsRequest {
     /// Settings to change, or to reset to their default (`null`).
     #[cfg_attr(feature = "openapi", schema(value_type = std::collections::BTreeMap<String, super::config_schema::ConfigChange>))]
     pub settings: std::collections::BTreeMap<String, Option<super::ConfigValue>>,
+}
+
+/// The strategy for assigning partitions to members.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Assignor {
+    /// Balanced, with as few moves as possible (KIP-54).
+    #[default]
+    Sticky,
+    /// Assigns ranges of adjacent partitions per topic, in order of member ids. Topics with the same number of
+    /// partitions are assigned alike.
+    Range,
+}
+
+/// Partitions of one topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct AssignedTopic {
+    /// The topic name.
+    pub topic: TopicName,
+    /// The topic id.
+    pub topic_id: TopicId,
+    /// The partition indexes, ascending.
+    pub partitions: Vec<PartitionIndex>,
+}
+
+/// The phase of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum GroupPhase {
+    /// The group has no members.
+    Empty,
+    /// Some partitions are waiting for their previous member to release them.
+    Rebalancing,
+    /// All partitions are assigned to their final member.
+    Stable,
+}
+
+/// A summary of a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct GroupSummary {
+    /// The group name.
+    pub group: GroupName,
+    /// The phase of the group.
+    pub phase: GroupPhase,
+    /// Number of members.
+    pub members: u64,
+    /// Number of committed offsets.
+    pub offsets: u64,
+    /// The protocol type of a group with classic members, such as `consumer`. A group without members keeps that of its
+    /// last ones; it is empty if the group never had any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol_type: Option<String>,
+    /// Number of records after the committed offsets, in the requested topic or in all topics. Absent if the server
+    /// does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u64>,
 }

@@ -10,11 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::ConfigValue;
 use crate::id::PartitionIndex;
-use crate::metadata::QueueTotals;
 use crate::name::GroupName;
 use crate::offset::Offset;
 use crate::topic::TopicName;
-
 pub use message::{ReceiveResponse, ReceivedMessage};
 
 /// Names of the record headers that follow the original ones in a dead letter. Their values are text.
@@ -191,4 +189,33 @@ pub enum SettleResult {
     Done,
     /// The receipt is invalid, or its lease has been replaced. Nothing was changed.
     LeaseLost,
+}
+
+/// Where a queue starts in the existing partitions of a topic. Partitions that are created later start at offset 0, also
+/// those of a topic that is deleted and created again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum QueueStart {
+    /// At the log start.
+    Earliest,
+    /// At the high watermark.
+    #[default]
+    Latest,
+}
+
+/// What has happened to the messages of a queue since its creation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct QueueTotals {
+    /// Deliveries, including repeated ones.
+    pub delivered: u64,
+    /// Acknowledged messages.
+    pub acknowledged: u64,
+    /// Dead messages that were copied to the dead-letter topic.
+    pub dead_lettered: u64,
+    /// Dead messages that were not copied, because the queue has no dead-letter topic or it rejected them.
+    pub dropped: u64,
+    /// Unfinished messages that retention or a trim removed.
+    pub expired: u64,
 }

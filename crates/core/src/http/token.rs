@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::atomic::some;
 use crate::access::{Grant, TokenId};
-use crate::metadata::TokenDescription;
 use crate::quota::Quotas;
+use crate::time::Timestamp;
 
 /// `POST /v1/tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,4 +79,27 @@ pub struct TokensResponse {
 pub struct RevokedTokenResponse {
     /// The id of the revoked token.
     pub id: TokenId,
+}
+
+/// The properties of a token, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TokenDescription {
+    /// The public id.
+    pub id: TokenId,
+    /// A description of the owner and the purpose.
+    pub description: String,
+    /// The granted operations.
+    pub grants: Vec<Grant>,
+    /// Log time of creation.
+    pub created: Timestamp,
+    /// Log time at which the token expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Timestamp>,
+    /// Log time of the last use, rounded to the hour; absent if never used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_used: Option<Timestamp>,
+    /// The quotas of the token.
+    #[serde(default)]
+    pub quotas: Quotas,
 }

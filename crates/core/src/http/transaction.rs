@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::PartitionResponse;
 use crate::id::{PartitionIndex, TopicId};
-use crate::metadata::TransactionState;
 use crate::name::{GroupName, TransactionalId};
 use crate::offset::Offset;
 use crate::time::Timestamp;
@@ -121,4 +120,19 @@ pub struct PartitionDetailsResponse {
     /// the server does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_offset: Option<Offset>,
+}
+
+/// The state of the latest transaction of a transactional id, with Kafka's names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum TransactionState {
+    /// The producer has not begun a transaction.
+    Empty,
+    /// A transaction is open.
+    Ongoing,
+    /// The last transaction was committed.
+    CompleteCommit,
+    /// The last transaction was aborted.
+    CompleteAbort,
 }

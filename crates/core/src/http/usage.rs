@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::TokenId;
 use crate::id::TopicId;
-use crate::metadata::{TokenUsage, TopicUsage, UsageDescription};
 use crate::time::Timestamp;
 use crate::topic::TopicName;
 use crate::usage::{Prices, StoreRequests, Traffic};
@@ -89,62 +88,13 @@ pub struct TokenUsageResponse {
     pub requests_dollars: f64,
 }
 
-impl From<UsageDescription> for UsageResponse {
-    /// Distributes the requests over topics and tokens, and computes their cost.
-    fn from(usage: UsageDescription) -> Self {
-        let UsageDescription { prices, requests, traffic, .. } = usage;
-        let topics = usage.topics.into_iter().map(|topic| of_topic(topic, &requests, &traffic, &prices));
-        let topics: Vec<_> = topics.collect();
-        let tokens = usage.tokens.into_iter().map(|token| of_token(token, &requests, &traffic, &prices));
-        let tokens: Vec<_> = tokens.collect();
-        let last_topic = topics.last().map(|topic| topic.topic_id);
-        let last_token = tokens.last().map(|token| token.token.clone());
-        Self {
-            month: usage.month,
-            log_time: usage.log_time,
-            traffic,
-            object_store_requests: requests,
-            stored_bytes: usage.stored_bytes,
-            dead_bytes: usage.dead_bytes,
-            cost: cost(&prices, &requests, usage.stored_bytes.saturating_add(usage.dead_bytes)),
-            prices,
-            deleted_topics: usage.deleted_topics,
-            other_tokens: usage.other_tokens,
-            topics,
-            next_after_topic: last_topic.filter(|_| usage.more_topics),
-            tokens,
-            next_after_token: last_token.filter(|_| usage.more_tokens),
-        }
-    }
-}
-
-fn cost(prices: &Prices, requests: &StoreRequests, stored_bytes: u64) -> UsageCost {
-    UsageCost {
-        requests_dollars: prices.of_requests(requests).dollars(),
-        storage_dollars_per_month: prices.of_month(stored_bytes).dollars(),
-    }
-}
-
-fn of_topic(
-    usage: TopicUsage,
-    requests: &StoreRequests,
-    whole: &Traffic,
-    prices: &Prices,
-) -> TopicUsageResponse {
-    let TopicUsage { topic_id, name, traffic, stored_bytes } = usage;
-    let object_store_requests = requests.share(&traffic, whole);
-    let cost = cost(prices, &object_store_requests, stored_bytes);
-    TopicUsageResponse { topic: name, topic_id, traffic, object_store_requests, stored_bytes, cost }
-}
-
-fn of_token(
-    usage: TokenUsage,
-    requests: &StoreRequests,
-    whole: &Traffic,
-    prices: &Prices,
-) -> TokenUsageResponse {
-    let TokenUsage { id, traffic } = usage;
-    let object_store_requests = requests.share(&traffic, whole);
-    let requests_dollars = prices.of_requests(&object_store_requests).dollars();
-    TokenUsageResponse { token: id, traffic, object_store_requests, requests_dollars }
+/// The month of a usage query.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UsageMonth {
+    /// The current month.
+    #[default]
+    This,
+    /// The previous month.
+    Last,
 }

@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::WakeupDescription;
-use crate::name::GroupName;
+use crate::id::{LogIndex, PartitionIndex, TopicId};
+use crate::name::{GroupName, WakeupName};
+use crate::offset::Offset;
+use crate::time::Timestamp;
+use crate::topic::TopicName;
 
 /// `PUT /v1/topics/{topic}/wakeups/{wakeup}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,4 +61,49 @@ pub struct QueueWakeupResponse {
 pub struct QueueWakeupsResponse {
     /// Wake-ups in order of their names.
     pub wakeups: Vec<QueueWakeupResponse>,
+}
+
+/// The properties of a wake-up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct WakeupDescription {
+    /// The name, unique per topic.
+    pub name: WakeupName,
+    /// The URL of the queue.
+    pub queue: String,
+    /// Milliseconds over which commits are combined into one event.
+    pub window_ms: u32,
+    /// Log time of creation.
+    pub created: Timestamp,
+    /// Number of committed records that were not announced yet.
+    pub pending_records: u64,
+}
+
+/// The body of the message to the queue: the committed offsets per partition. JSON; fields are only ever added.
+///
+/// Delivered at least once: ranges can be repeated and can overlap, but no offset is skipped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitEvent {
+    /// The topic name.
+    pub topic: TopicName,
+    /// The topic id; a topic that is created again under the same name has another id.
+    pub topic_id: TopicId,
+    /// The name of the wake-up.
+    pub wakeup: WakeupName,
+    /// The Raft log index up to which the event covers commits; increases with each event of a wake-up under the same
+    /// leader.
+    pub log_index: LogIndex,
+    /// The committed ranges in partition order; 1 to [`EVENT_PARTITIONS_MAX`](crate::limits::EVENT_PARTITIONS_MAX).
+    pub partitions: Vec<CommittedRange>,
+}
+
+/// Committed offsets of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommittedRange {
+    /// The partition index.
+    pub partition: PartitionIndex,
+    /// The first offset.
+    pub from: Offset,
+    /// One past the last offset.
+    pub to: Offset,
 }

@@ -1,5 +1,7 @@
 //! Keys of the files of tables. They have no incarnation, so one bucket policy covers a table for life.
 
+use serde::{Deserialize, Serialize};
+
 use crate::id::{TableFileId, TableId};
 
 /// The prefix of all tables.
@@ -42,6 +44,14 @@ fn parse_uuid(text: &str) -> Option<TableFileId> {
     let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
     let file = TableFileId::from_bytes(number.to_be_bytes()).into_uuid();
     (uuid(file) == text).then_some(file)
+}
+
+/// Names a [metadata file](crate::object_key::table_metadata) of a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TableVersion {
+    /// 1, 2, 3 … A restore can lead to another version with the same number.
+    pub number: u64,
+    pub file: TableFileId,
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::UnitSlice;
 use crate::checksum;
 use crate::id::TopicPartition;
 use crate::limits;
-use crate::metadata::UnitSlice;
 use crate::offset::ByteRange;
 use crate::record::Batch;
 use crate::time::Timestamp;

@@ -2,22 +2,12 @@
 //!
 //! Golden files never change. A test writes a missing golden file and then fails, so that the file is reviewed and
 //! committed.
-#![expect(deprecated, reason = "released messages keep their bytes")]
 #![expect(clippy::disallowed_methods, reason = "golden files are read and written")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod batches;
+mod documents;
 mod golden;
-mod guarantees;
-mod messages;
-mod messages_group;
-mod messages_kafka;
-mod messages_maintenance;
-mod messages_schemas;
-mod messages_tables;
-mod messages_tokens;
-mod messages_transactions;
-mod messages_usage;
 mod pages;
 mod segments;
 

@@ -2,9 +2,9 @@
 
 use carnax_core::id::{Incarnation, PartitionIndex, SegmentId, TopicId, TopicPartition};
 use carnax_core::manifest_page::{ManifestPage, ManifestPageError};
-use carnax_core::metadata::PlannedSlice;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::{ByteRange, Offset};
+use carnax_core::segment::PlannedSlice;
 use carnax_core::time::Timestamp;
 use proptest::prelude::*;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_core::call::{Call, StreamCall};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{Call, StreamCall};
 use carnax_core::problem::Problem;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream, StreamExt};

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 
-use carnax_core::metadata::Call;
+use carnax_core::call::Call;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 

@@ -10,9 +10,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_core::call::{Call, Callers, StreamCall};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{Call, Callers, StreamCall};
 use carnax_core::problem::Problem;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -54,7 +54,7 @@ pub struct Incoming<'a> {
     pub name: &'a str,
     pub callers: Callers,
     pub peer: Peer,
-    /// The [`LEVEL`](super::LEVEL) of the caller; `None` up to version 0.4.
+    /// The [`LEVEL`](super::LEVEL) of the caller, if it has sent one.
     pub level: Option<u32>,
     /// The caller's end of the connection; `None` if a node has relayed the call. A weak reference to it ends with the connection.
     pub address: Option<&'a Arc<SocketAddr>>,

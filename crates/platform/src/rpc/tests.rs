@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carnax_core::call::{Call, Callers, StreamCall};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{Call, Callers, StreamCall};
 use carnax_core::problem::Problem;
 use futures::StreamExt;
 use prometheus::{IntCounter, IntGauge};

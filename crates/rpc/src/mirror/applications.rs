@@ -76,7 +76,6 @@ pub struct DescribeMirroredGroup {
 pub struct GroupStatus {
     pub stored: MirroredGroup,
     pub is_queue: bool,
-    /// Never set up to version 0.6.
     #[serde(default)]
     pub has_members: bool,
     /// In the following topics of the mirror.

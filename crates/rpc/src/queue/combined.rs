@@ -15,11 +15,10 @@ use crate::{
 pub const COMBINED_CALLS_MAX: usize = 256;
 
 /// Makes independent calls at the leader, in any order. Each gets one reply as soon as that is known, with its position.
-/// Nodes up to version 0.3 lack the call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CombinedCalls {
     pub calls: Vec<WorkerCall>,
-    /// Whether the caller restores [`RepeatedSlices`]. Frontends do so from version 0.5 on.
+    /// Always true: the caller restores [`RepeatedSlices`]. Nodes of release 0.7 omit none without it.
     #[serde(default)]
     pub restores_slices: bool,
 }
@@ -124,7 +123,6 @@ mod tests {
         let mut sender = RepeatedSlices::default();
         let sent = replies.clone().map(|reply| sender.omit(reply));
         assert_eq!(sent, [(0, "a"), (1, "b"), (0, ""), (0, ""), (0, "b"), (1, ""), (0, "a")].map(reply));
-        // A node of version 0.4 omits nothing.
         for received in [sent, replies.clone()] {
             let mut receiver = RepeatedSlices::default();
             assert_eq!(received.map(|reply| receiver.restore(reply)), replies);

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use carnax_core::limits;
-use carnax_core::metadata as released;
 use carnax_core::topic::{ConfigEntries, TopicName};
-
-use crate::{QueueOrder, level};
+use serde::{Deserialize, Serialize};
 
 const DAY_MS: u32 = 24 * 60 * 60 * 1_000;
 /// The largest value of a rate and of its burst.
@@ -45,6 +43,30 @@ pub struct QueueConfig {
     pub partition_concurrency_max: u32,
 }
 
+/// Which messages of a partition wait for earlier ones. Dead messages delay no others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QueueOrder {
+    /// No message waits.
+    #[default]
+    None,
+    /// One lease at a time has messages of a partition, and they are the oldest unfinished ones.
+    Partition,
+    /// A message waits for the earlier messages of its partition with the same key. Messages without a key do not wait.
+    Key,
+}
+
+impl QueueOrder {
+    /// The value of the setting `order`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Partition => "partition",
+            Self::Key => "key",
+        }
+    }
+}
+
 /// An invalid setting of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidQueueConfig {
@@ -65,18 +87,11 @@ pub enum InvalidQueueConfig {
 
 impl Default for QueueConfig {
     fn default() -> Self {
-        released::QueueConfig::default().into()
-    }
-}
-
-impl From<released::QueueConfig> for QueueConfig {
-    fn from(config: released::QueueConfig) -> Self {
-        let released::QueueConfig { lease_ms, deliveries_max, dead_letter_topic, order } = config;
         Self {
-            lease_ms,
-            deliveries_max,
-            dead_letter_topic,
-            order,
+            lease_ms: limits::QUEUE_LEASE_MS_DEFAULT,
+            deliveries_max: limits::QUEUE_DELIVERIES_DEFAULT,
+            dead_letter_topic: None,
+            order: QueueOrder::None,
             backoff_ms: 0,
             backoff_max_ms: 15 * 60 * 1_000,
             priorities: Vec::new(),
@@ -95,10 +110,10 @@ impl QueueConfig {
     pub const BACKOFF_MAX_MS: &str = "backoff.max.ms";
     pub const BACKOFF_MS: &str = "backoff.ms";
     pub const CONCURRENCY_MAX: &str = "concurrency.max";
-    pub const DEAD_LETTER_TOPIC: &str = released::QueueConfig::DEAD_LETTER_TOPIC;
-    pub const DELIVERIES_MAX: &str = released::QueueConfig::DELIVERIES_MAX;
-    pub const LEASE_MS: &str = released::QueueConfig::LEASE_MS;
-    pub const ORDER: &str = released::QueueConfig::ORDER;
+    pub const DEAD_LETTER_TOPIC: &str = "dead.letter.topic";
+    pub const DELIVERIES_MAX: &str = "deliveries.max";
+    pub const LEASE_MS: &str = "lease.ms";
+    pub const ORDER: &str = "order";
     pub const PARTITION_CONCURRENCY_MAX: &str = "partition.concurrency.max";
     pub const PARTITION_RATE_MAX: &str = "partition.rate.max";
     pub const PRIORITIES: &str = "priorities";
@@ -135,18 +150,16 @@ impl QueueConfig {
         known.map_or_else(|| format!("carnax.{name}"), |(of_kafka, _)| of_kafka.to_owned())
     }
 
-    /// The level that a setting needs, if it exists and is newer than queues.
+    /// The feature level that introduced a setting, if it exists and is newer than queues.
     pub fn level_of(name: &str) -> Option<u32> {
         match name {
-            Self::BACKOFF_MAX_MS | Self::BACKOFF_MS | Self::PRIORITIES | Self::RETENTION_WAIT_MS => {
-                Some(level::QUEUE_RETRIES)
-            }
+            Self::BACKOFF_MAX_MS | Self::BACKOFF_MS | Self::PRIORITIES | Self::RETENTION_WAIT_MS => Some(13),
             Self::CONCURRENCY_MAX
             | Self::PARTITION_CONCURRENCY_MAX
             | Self::PARTITION_RATE_MAX
             | Self::RATE_BURST
             | Self::RATE_MAX
-            | Self::RATE_PERIOD_MS => Some(level::QUEUE_LIMITS),
+            | Self::RATE_PERIOD_MS => Some(16),
             _ => None,
         }
     }
@@ -165,32 +178,9 @@ impl QueueConfig {
     /// # Errors
     /// An invalid entry.
     pub fn from_entries(entries: &ConfigEntries) -> Result<Self, InvalidQueueConfig> {
-        let mut older = entries.clone();
-        older.retain(|name, _| Self::level_of(name).is_none());
-        let mut config = Self::from(released::QueueConfig::from_entries(&older)?);
-        for (name, setting, min, max) in [
-            (Self::BACKOFF_MS, &mut config.backoff_ms, 0, limits::QUEUE_DELAY_MS_MAX),
-            (Self::BACKOFF_MAX_MS, &mut config.backoff_max_ms, 0, limits::QUEUE_DELAY_MS_MAX),
-            (Self::RETENTION_WAIT_MS, &mut config.retention_wait_ms, 0, 30 * DAY_MS),
-            (Self::RATE_MAX, &mut config.rate_max, 0, RATE_LEASES_MAX),
-            (Self::PARTITION_RATE_MAX, &mut config.partition_rate_max, 0, RATE_LEASES_MAX),
-            (Self::RATE_PERIOD_MS, &mut config.rate_period_ms, 1, DAY_MS),
-            (Self::RATE_BURST, &mut config.rate_burst, 0, RATE_LEASES_MAX),
-            (Self::CONCURRENCY_MAX, &mut config.concurrency_max, 0, CONCURRENT_LEASES_MAX),
-            (
-                Self::PARTITION_CONCURRENCY_MAX,
-                &mut config.partition_concurrency_max,
-                0,
-                CONCURRENT_LEASES_MAX,
-            ),
-        ] {
-            let Some(value) = entries.get(name) else { continue };
-            let number = value.parse().ok().filter(|number| (min..=max).contains(number));
-            *setting =
-                number.ok_or_else(|| invalid(name, format!("a whole number from {min} to {max}"), value))?;
-        }
-        if let Some(value) = entries.get(Self::PRIORITIES).filter(|value| !value.is_empty()) {
-            config.priorities = priorities(value)?;
+        let mut config = Self::default();
+        for (name, value) in entries {
+            config.set(name, value)?;
         }
         Ok(config)
     }
@@ -225,20 +215,55 @@ impl QueueConfig {
         let factor = 2_u32.saturating_pow(deliveries.saturating_sub(1));
         self.backoff_ms.saturating_mul(factor).min(self.backoff_max_ms).max(self.backoff_ms)
     }
-}
 
-impl From<released::InvalidQueueConfig> for InvalidQueueConfig {
-    fn from(error: released::InvalidQueueConfig) -> Self {
-        match error {
-            released::InvalidQueueConfig::Unknown(name) => Self::Unknown(name),
-            released::InvalidQueueConfig::InvalidValue { name, expects, value } => {
-                Self::InvalidValue { name, expects, value }
+    fn set(&mut self, name: &str, value: &str) -> Result<(), InvalidQueueConfig> {
+        let Some(name) = Self::NAMES.into_iter().find(|known| *known == name) else {
+            return Err(InvalidQueueConfig::Unknown(name.chars().take(100).collect()));
+        };
+        let number = |min: u32, max: u32| {
+            let number = value.parse().ok().filter(|number| (min..=max).contains(number));
+            number.ok_or_else(|| invalid(name, format!("a whole number from {min} to {max}"), value))
+        };
+
+        match name {
+            Self::BACKOFF_MAX_MS => self.backoff_max_ms = number(0, limits::QUEUE_DELAY_MS_MAX)?,
+            Self::BACKOFF_MS => self.backoff_ms = number(0, limits::QUEUE_DELAY_MS_MAX)?,
+            Self::CONCURRENCY_MAX => self.concurrency_max = number(0, CONCURRENT_LEASES_MAX)?,
+            Self::DEAD_LETTER_TOPIC => self.dead_letter_topic = dead_letter_topic(value)?,
+            Self::DELIVERIES_MAX => self.deliveries_max = number(1, limits::QUEUE_DELIVERIES_MAX)?,
+            Self::LEASE_MS => self.lease_ms = number(limits::QUEUE_LEASE_MS_MIN, limits::QUEUE_LEASE_MS_MAX)?,
+            Self::ORDER => self.order = order(value)?,
+            Self::PARTITION_CONCURRENCY_MAX => {
+                self.partition_concurrency_max = number(0, CONCURRENT_LEASES_MAX)?
             }
+            Self::PARTITION_RATE_MAX => self.partition_rate_max = number(0, RATE_LEASES_MAX)?,
+            Self::PRIORITIES => self.priorities = priorities(value)?,
+            Self::RATE_BURST => self.rate_burst = number(0, RATE_LEASES_MAX)?,
+            Self::RATE_MAX => self.rate_max = number(0, RATE_LEASES_MAX)?,
+            Self::RATE_PERIOD_MS => self.rate_period_ms = number(1, DAY_MS)?,
+            Self::RETENTION_WAIT_MS => self.retention_wait_ms = number(0, 30 * DAY_MS)?,
+            _ => unreachable!("each of the names has an arm"),
         }
+        Ok(())
     }
 }
 
+fn dead_letter_topic(value: &str) -> Result<Option<TopicName>, InvalidQueueConfig> {
+    let topic = (!value.is_empty()).then(|| value.parse()).transpose();
+    topic.map_err(|_| invalid(QueueConfig::DEAD_LETTER_TOPIC, "a topic name".to_owned(), value))
+}
+
+fn order(value: &str) -> Result<QueueOrder, InvalidQueueConfig> {
+    let orders = [QueueOrder::None, QueueOrder::Partition, QueueOrder::Key];
+    let order = orders.into_iter().find(|order| order.as_str() == value);
+    order.ok_or_else(|| invalid(QueueConfig::ORDER, "none, partition or key".to_owned(), value))
+}
+
 fn priorities(value: &str) -> Result<Vec<TopicName>, InvalidQueueConfig> {
+    if value.is_empty() {
+        return Ok(Vec::new());
+    }
+
     let max = limits::QUEUE_TOPICS_MAX;
     let names: Option<Vec<TopicName>> = value.splitn(max, ',').map(|name| name.trim().parse().ok()).collect();
     names.filter(|names| BTreeSet::from_iter(names).len() == names.len()).ok_or_else(|| {
@@ -248,4 +273,39 @@ fn priorities(value: &str) -> Result<Vec<TopicName>, InvalidQueueConfig> {
 
 fn invalid(name: &'static str, expects: String, value: &str) -> InvalidQueueConfig {
     InvalidQueueConfig::InvalidValue { name, expects, value: value.chars().take(100).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(name: &str, value: &str) -> Result<QueueConfig, InvalidQueueConfig> {
+        QueueConfig::from_entries(&[(name.to_owned(), value.to_owned())].into())
+    }
+
+    #[test]
+    fn settings_round_trip_and_invalid_ones_are_rejected() {
+        let changed = QueueConfig {
+            lease_ms: 1_000,
+            deliveries_max: 1,
+            dead_letter_topic: Some("dead".parse().unwrap()),
+            order: QueueOrder::Key,
+            priorities: vec!["urgent".parse().unwrap()],
+            ..QueueConfig::default()
+        };
+        for config in [QueueConfig::default(), changed] {
+            assert!(config.to_entries().keys().map(String::as_str).eq(QueueConfig::NAMES));
+            assert_eq!(QueueConfig::from_entries(&config.to_entries()), Ok(config));
+        }
+        assert!(matches!(read("lease", "1000"), Err(InvalidQueueConfig::Unknown(_))));
+        for (name, value) in [
+            ("lease.ms", "999"),
+            ("lease.ms", "43200001"),
+            ("deliveries.max", "0"),
+            ("order", "fifo"),
+            ("dead.letter.topic", "a b"),
+        ] {
+            assert!(matches!(read(name, value), Err(InvalidQueueConfig::InvalidValue { .. })), "{value}");
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Lists of the messages of a queue, and what happens to dead ones.
+//! Lists of the messages of a queue, and redrives of dead ones.
 
 use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::limits;
@@ -9,20 +9,26 @@ use carnax_core::topic::TopicName;
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
-use crate::{DeadRange, DeadReason, LeaseId, MessageRange, ReadableRange};
+use crate::{DeadReason, LeaseId, MessageRange, ReadableRange};
 
 /// The header of a dead letter with the last error text of its message.
 pub const DEAD_LETTER_ERROR: &str = "carnax-dead-error";
+
 /// The end of the name of a [`redrive_queue`].
 pub const REDRIVE_SUFFIX: &str = ".redrive";
+
 /// The part of a long name that leaves room for `~`, a hash of 16 digits and the suffix.
 const KEPT_NAME_BYTES_MAX: usize = limits::GROUP_NAME_BYTES_MAX - 17 - REDRIVE_SUFFIX.len();
+
 /// Dead messages that one queue keeps.
 pub const QUEUE_KEPT_MAX: u64 = 100_000;
+
 /// Dead messages that all queues keep.
 pub const ALL_KEPT_MAX: u64 = 1_000_000;
+
 /// Memory for the error texts of one queue, in bytes.
 pub const QUEUE_ERRORS_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
 /// Memory for the error texts of all queues, in bytes.
 pub const ALL_ERRORS_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
@@ -56,7 +62,7 @@ pub struct ListMessages {
     pub selection: MessageSelection,
     /// Page size, 1 to `RECEIVE_MESSAGES_MAX`.
     pub max: u32,
-    /// The number of scheduled messages to list, of those that are due first. Nodes up to version 0.5 list all.
+    /// The number of scheduled messages to list, of those that are due first.
     #[serde(default)]
     pub soonest: Option<u32>,
 }
@@ -176,47 +182,9 @@ pub struct ChangedMessages {
     pub ranges: Vec<MessageRange>,
 }
 
-/// Leases dead messages of one queue whose dead-letter topic exists, for
-/// `DEAD_LETTER_LEASE_MS`. Served by the leader, which writes nothing to the log if
-/// there are none. Safe to repeat, at any feature level.
-///
-/// Workers that are woken by a [`JobAnnouncement`](crate::JobAnnouncement) must make this call too: dead
-/// letters are announced as `collect_dead`, which every version can read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TakeDeadLetters {
-    /// The id of the new lease.
-    pub lease: LeaseId,
-    /// As in `ReceiveMessages`.
-    pub max_messages: u32,
-    /// As in `ReceiveMessages`.
-    pub max_bytes: u64,
-}
-
-/// The reply to [`TakeDeadLetters`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeadLettersTaken {
-    /// `None` if no dead message is due.
-    pub letters: Option<DeadLetters>,
-    /// Milliseconds to wait before the next request; 0 if there may be more.
-    pub ask_again_ms: u64,
-}
-
-/// Dead messages of a queue.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeadLetters {
-    pub queue: GroupName,
-    /// The dead-letter topic.
-    pub topic: TopicName,
-    /// In order of partitions and offsets; at least one.
-    pub ranges: Vec<DeadRange>,
-    #[serde(default)]
-    pub errors: ErrorTexts,
-}
-
 calls! {
     made by Frontends:
     ListMessages => MessagePage;
     RedriveMessages => ChangedMessages;
     ClaimMessages => ChangedMessages;
-    TakeDeadLetters => DeadLettersTaken;
 }

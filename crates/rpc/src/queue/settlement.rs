@@ -1,89 +1,30 @@
-//! The calls of workers: receives and settlements.
+//! Settlements: what a worker does with the messages that it has leased.
 
 use carnax_core::id::TopicPartition;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::schedule::UnreadBlock;
-use crate::{
-    HeldLeases, JobIds, KeyHashes, LeaseId, LeaseRef, LeasedRange, MessageRange, MessagesSettled,
-    ReadableRange, ReceiveScope,
-};
+/// Identifies the lease of the messages of one receive. A random number, chosen by the frontend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct LeaseId(pub u64);
 
-/// Bytes of the error text of a message.
-pub const QUEUE_ERROR_BYTES_MAX: usize = 1_024;
-
-/// Applies settlements, adds key hashes, and leases messages. Those that are due again and new ones take turns, as do the
-/// partitions. Served by the leader.
-///
-/// A message that was delivered before is alone in its last allowed lease, so that no other message dies with one that
-/// stops its workers.
-///
-/// Idempotent: while the lease has messages, a call with its id renews and returns these, and leases no others. An id that
-/// got no messages can be used again.
-///
-/// **A call that has nothing to settle, add or lease is a linearizable read** and writes nothing to the log. So a long
-/// poll registers for the commits of the partitions, makes this call, and repeats it after a notice or after
-/// [`due_in_ms`](MessagesReceived::due_in_ms). The commit feed also reports partitions in which messages have become due
-/// earlier than before; such a notice has an unchanged high watermark.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReceiveMessages {
-    /// The queue; `queue_not_found` if it does not exist.
-    pub queue: GroupName,
-    pub scope: ReceiveScope,
-    /// The id of the new lease.
-    pub lease: LeaseId,
-    /// A name under which the messages can also be settled and released. It need not be a member.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub holder: Option<MemberId>,
-    /// Milliseconds until the lease ends, in the range of `lease.ms`; `None`: the setting of the queue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lease_ms: Option<u32>,
-    /// Maximum number of messages, 1 to `RECEIVE_MESSAGES_MAX`.
-    pub max_messages: u32,
-    /// The lease ends with the message that reaches this size, estimated from the stored bytes of its slice.
-    pub max_bytes: u64,
-    /// As in `SettleMessages`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub settlements: Vec<Settlement>,
-    /// The keys of ranges in [`read_ahead`](MessagesReceived::read_ahead); at most
-    /// `READ_AHEAD_MAX` ranges, and as many records in all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub keys: Vec<KeyHashes>,
-    /// The delivery times among the records of `keys`, ascending. Feature level 13.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub times: Vec<(TopicPartition, Offset, Timestamp)>,
+/// The offsets `from .. to` of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MessageRange {
+    pub on: TopicPartition,
+    /// The first offset.
+    pub from: Offset,
+    /// One past the last offset.
+    pub to: Offset,
 }
 
-/// The reply to [`ReceiveMessages`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessagesReceived {
-    /// The outcome of the settlements.
-    pub settled: MessagesSettled,
-    /// The leased messages, in order of priorities, partitions and offsets.
-    pub leased: Vec<LeasedRange>,
-    /// The jobs of the leased messages that were sent back from dead letters.
-    #[serde(default, skip_serializing_if = "JobIds::is_empty")]
-    pub jobs: JobIds,
-    /// Milliseconds for which they are leased.
-    pub lease_ms: u32,
-    /// With `order=key`, if fewer messages were leased than requested: the records whose keys the queue needs next. Send
-    /// them in [`keys`](ReceiveMessages::keys).
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub read_ahead: Vec<ReadableRange>,
-    /// If nothing was leased: milliseconds until a lease or a delay ends; 0 if a message has become due meanwhile.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub due_in_ms: Option<u64>,
-    /// If nothing was leased although there are new messages: `too_many_requests`, with the limit on unfinished messages
-    /// that is reached. The settlements were applied.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refusal: Option<Problem>,
-    /// The blocks of scheduled messages for which the queue needs a [`RefillSchedule`](crate::RefillSchedule).
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unread: Vec<UnreadBlock>,
+impl MessageRange {
+    /// The number of offsets.
+    pub fn count(&self) -> u64 {
+        self.to.since(self.from)
+    }
 }
 
 /// Settles messages, each independently of the others. Idempotent, and never refused because a queue is full.
@@ -99,17 +40,14 @@ pub struct SettleMessages {
     pub release: Option<HeldLeases>,
 }
 
-/// Gives back the messages of leases that have reached no worker, without counting their deliveries. Idempotent. Nodes before
-/// version 0.6 lack the call.
+/// The leases of a holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReturnLeases {
-    pub queue: GroupName,
-    /// The leases to give back. Those beyond the first [`RETURNED_LEASES_MAX`] are ignored.
-    pub leases: Vec<LeaseId>,
+pub struct HeldLeases {
+    pub holder: MemberId,
+    /// The partitions to which the leases are restricted; `None` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<Vec<TopicPartition>>,
 }
-
-/// Leases in one [`ReturnLeases`].
-pub const RETURNED_LEASES_MAX: usize = 100;
 
 /// An action on a range of messages. It succeeds after the end of the lease too, unless the message was leased again or
 /// is dead.
@@ -122,6 +60,24 @@ pub struct Settlement {
     /// Why the delivery failed. It replaces an earlier text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+}
+
+impl Settlement {
+    /// Whether it has an action or an error text that feature level 13 introduced.
+    pub fn needs_retry_level(&self) -> bool {
+        self.error.is_some()
+            || matches!(self.action, SettleAction::Retry { .. } | SettleAction::Postpone { .. })
+    }
+}
+
+/// Names a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LeaseRef {
+    /// The lease with this id.
+    Id(LeaseId),
+    /// Any lease of this holder.
+    Holder(MemberId),
 }
 
 /// What happens to a message.
@@ -156,17 +112,95 @@ pub enum SettleAction {
     Postpone { delay_ms: u32 },
 }
 
-impl Settlement {
-    /// Whether it needs the level [`QUEUE_RETRIES`](crate::level::QUEUE_RETRIES).
-    pub fn needs_retry_level(&self) -> bool {
-        self.error.is_some()
-            || matches!(self.action, SettleAction::Retry { .. } | SettleAction::Postpone { .. })
+/// The reply to [`SettleMessages`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessagesSettled {
+    /// The messages that were not changed, in order of settlements and offsets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsettled: Vec<Unsettled>,
+}
+
+impl MessagesSettled {
+    /// Why the settlement at an index did not change a message; `None` if it succeeded.
+    pub fn reason(&self, settlement: usize, offset: Offset) -> Option<UnsettledReason> {
+        let before =
+            self.unsettled.partition_point(|part| (part.settlement, part.to) <= (settlement, offset));
+        let part = self.unsettled.get(before)?;
+        (part.settlement == settlement && part.from <= offset).then_some(part.reason)
     }
 }
 
+/// A part of a settlement that had no effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unsettled {
+    /// The index of the settlement in the request.
+    pub settlement: usize,
+    /// The first offset.
+    pub from: Offset,
+    /// One past the last offset.
+    pub to: Offset,
+    pub reason: UnsettledReason,
+}
+
+/// Why a settlement had no effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnsettledReason {
+    /// The message is finished, by this lease or another one. A repeated acknowledgement or rejection gets this.
+    Finished,
+    /// The lease does not have the message: it was leased again, released, never delivered, or is dead.
+    LeaseLost,
+}
+
+/// Messages that are acknowledged atomically with an append unit.
+///
+/// The unit is refused with `lease_lost` unless the leases have all these messages, also if one is finished. The facts
+/// name the first such message: `topic_id`, `partition`, and its offset as `actual`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnitSettlement {
+    /// The queue; `queue_not_found` if it does not exist.
+    pub queue: GroupName,
+    /// Ranges with at most [`RECEIVE_MESSAGES_MAX`](carnax_core::limits::RECEIVE_MESSAGES_MAX) offsets together; none is empty.
+    pub acknowledged: Vec<(LeaseId, MessageRange)>,
+}
+
+/// Bytes of the error text of a message.
+pub const QUEUE_ERROR_BYTES_MAX: usize = 1_024;
+
+/// Gives back the messages of leases that have reached no worker, without counting their deliveries. Idempotent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnLeases {
+    pub queue: GroupName,
+    /// The leases to give back. Those beyond the first [`RETURNED_LEASES_MAX`] are ignored.
+    pub leases: Vec<LeaseId>,
+}
+
+/// Leases in one [`ReturnLeases`].
+pub const RETURNED_LEASES_MAX: usize = 100;
+
 calls! {
     made by Frontends:
-    ReceiveMessages => MessagesReceived;
     SettleMessages => MessagesSettled;
     ReturnLeases => MessagesSettled;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_is_found_by_settlement_and_offset() {
+        let part = |settlement, from, to, reason| Unsettled {
+            settlement,
+            from: Offset(from),
+            to: Offset(to),
+            reason,
+        };
+        let (finished, lost) = (UnsettledReason::Finished, UnsettledReason::LeaseLost);
+        let unsettled = vec![part(0, 5, 7, finished), part(0, 7, 8, lost), part(2, 1, 2, lost)];
+        let settled = MessagesSettled { unsettled };
+        let asked = [(0, 4), (0, 5), (0, 6), (0, 7), (0, 8), (1, 1), (2, 1), (2, 2)];
+        let reasons = asked.map(|(settlement, offset)| settled.reason(settlement, Offset(offset)));
+        assert_eq!(reasons, [None, Some(finished), Some(finished), Some(lost), None, None, Some(lost), None]);
+    }
 }

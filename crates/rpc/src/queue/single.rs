@@ -83,7 +83,7 @@ pub struct FoundMessage {
     pub error: Option<String>,
 }
 
-/// Finds the job that holds a once key (linearizable read). Nodes before version 0.6 lack the call.
+/// Finds the job that holds a once key (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindOnceKey {
     pub queue: GroupName,

@@ -1,12 +1,12 @@
 //! How the protocols treat a topic entry.
 
-use carnax_core::topic::{IgnoredEntry, IgnoredValues};
+use crate::{IgnoredEntry, IgnoredValues};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryAttributes {
     pub value_type: ValueType,
     /// Whether descriptions of a topic include it. False for a note that only lets Kafka's tools read back what they have set,
-    /// because tools would remove or copy it. A cluster that is too old for such a note gets the change without it.
+    /// because tools would remove or copy it.
     pub is_listed: bool,
     /// Whether it keeps its value if Kafka's AlterConfigs replaces the configuration and does not name it.
     pub is_kept: bool,
@@ -26,45 +26,25 @@ pub enum ValueType {
     List,
 }
 
-/// The entries that `carnax-core` parses. This list never grows.
-const RELEASED: &[(&str, ValueType)] = &[
-    ("append.durability", ValueType::String),
-    ("cleanup.policy", ValueType::List),
-    ("delete.retention.ms", ValueType::Long),
-    ("max.compaction.lag.ms", ValueType::LongLimit),
-    ("max.message.bytes", ValueType::Int),
-    ("message.timestamp.after.max.ms", ValueType::LongLimit),
-    ("message.timestamp.before.max.ms", ValueType::LongLimit),
-    ("message.timestamp.type", ValueType::String),
-    ("min.cleanable.dirty.ratio", ValueType::Double),
-    ("min.compaction.lag.ms", ValueType::Long),
-    ("quota.fetch.bytes.per.second", ValueType::Long),
-    ("quota.fetch.requests.per.second", ValueType::Long),
-    ("quota.produce.bytes.per.second", ValueType::Long),
-    ("quota.produce.requests.per.second", ValueType::Long),
-    ("retention.bytes", ValueType::Long),
-    ("retention.ms", ValueType::Long),
-    ("table.interval.ms", ValueType::Long),
-    ("table.mode", ValueType::String),
-    ("table.reads", ValueType::String),
-    ("table.retention.ms", ValueType::Long),
-    ("value.schema.validation", ValueType::String),
-];
-
 impl EntryAttributes {
     /// Of an entry that a later version has stored.
     pub(super) const UNKNOWN: Self = Self { value_type: ValueType::String, is_listed: true, is_kept: true };
 
-    pub(super) fn of_released(name: &str) -> Option<Self> {
-        let value_type = match IgnoredEntry::find(name).map(|entry| entry.values) {
-            Some(IgnoredValues::Boolean) => ValueType::Boolean,
-            Some(IgnoredValues::Int(..)) => ValueType::Int,
-            Some(IgnoredValues::Long(_)) => ValueType::Long,
-            Some(IgnoredValues::Word(_) | IgnoredValues::Text) => ValueType::String,
-            Some(IgnoredValues::Replicas) => ValueType::List,
-            None => RELEASED.iter().find(|(known, _)| *known == name)?.1,
-        };
-        Some(Self { value_type, is_listed: true, is_kept: false })
+    /// Of an entry that is listed, and that AlterConfigs resets.
+    pub(super) const fn plain(value_type: ValueType) -> Self {
+        Self { value_type, is_listed: true, is_kept: false }
+    }
+}
+
+impl From<IgnoredEntry> for EntryAttributes {
+    fn from(entry: IgnoredEntry) -> Self {
+        Self::plain(match entry.values {
+            IgnoredValues::Boolean => ValueType::Boolean,
+            IgnoredValues::Int(..) => ValueType::Int,
+            IgnoredValues::Long(_) => ValueType::Long,
+            IgnoredValues::Word(_) | IgnoredValues::Text => ValueType::String,
+            IgnoredValues::Replicas => ValueType::List,
+        })
     }
 }
 
@@ -72,12 +52,6 @@ impl EntryAttributes {
 mod tests {
     use super::*;
     use crate::TopicConfig;
-
-    #[test]
-    fn every_released_entry_has_a_type() {
-        let names: Vec<&str> = RELEASED.iter().map(|(name, _)| *name).collect();
-        assert_eq!(names, carnax_core::topic::TopicConfig::names());
-    }
 
     #[test]
     fn every_default_has_the_type_of_its_entry() {
