@@ -55,7 +55,7 @@ class Application:
             {"operations": ["group"], "groups": {"prefix": self.name}},
         ]
         self._token = self.cluster.frontends[0].call("POST", "/v1/tokens", {"grants": grants})["token"]
-        # The application also changes and purges its queue. Old servers accept those permissions only as an ACL.
+        # The application also changes and purges its queue.
         acl = {"principal": f"User:{self._token.split('_')[1]}", "resource_type": "group", "pattern": "prefixed", "name": self.name}
         self.cluster.frontends[0].call("POST", "/v1/acls", {"add": [acl | {"operation": "all", "permission": "allow"}]})
         self._client = self._process("client", "client", self.name)

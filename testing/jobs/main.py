@@ -18,7 +18,7 @@ import steps
 from application import Application
 from harness.network import Loopback
 from harness.servers import Cluster
-from model import HOUR_MS, Model, record
+from model import Model
 
 HERE = pathlib.Path(__file__).resolve().parent
 KILLS = ["frontend", "leader"]
@@ -104,23 +104,6 @@ class Run:
         self.each(accounts.check_purge_and_reset)
 
 
-def check_old_servers(model: Model) -> None:
-    """Declarations and the ids of appends work, and the other calls name the remedy."""
-    application = model.application
-    for topics in [["a"], ["b"], ["a"]]:
-        application.call("declare", topics)
-    assert accounts.describe(model)["topics"] == [f"{application.name}-a", f"{application.name}-b"]
-    [job] = model.enqueue(["store"], HOUR_MS)
-    assert job.id.endswith("-0") and application.call("counts") == model.counts(), job
-    calls: list[list[object]] = [[call, job.id] for call in ["job", "cancel", "run_now", "discard"]]
-    calls += [["purge"], ["reset", "latest"], ["once", "a", record(job, None, has_key=True), "key"], ["find", "key"]]
-    calls += [["alter", {"deliveries.max": 9}, False], ["add_until_start", f"{application.name}-a", "key"]]
-    for call in calls:
-        error = application.refusal(*call)
-        assert "feature_level_too_low" in error and "upgrade the cluster" in error, error
-    assert application.call("counts") == model.counts()
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("servers", type=pathlib.Path, help="the folder of their programs")
@@ -130,7 +113,6 @@ def main() -> None:
     parser.add_argument("--step", action="append", choices=[*steps.STEPS, *KILLS], help="default: all")
     parser.add_argument("--only", action="append", choices=["rust", "typescript", "python"], help="an SDK (default: all)")
     parser.add_argument("--own-queue", action="store_true", help="only check the calls of own_queue.py")
-    parser.add_argument("--old-servers", action="store_true", help="only check the errors with servers of version 0.4")
     options = parser.parse_args()
     programs = {
         "rust": [options.rust_program],
@@ -143,9 +125,7 @@ def main() -> None:
         with Cluster(servers, servers / "carnax-s3-test-server", Loopback()) as cluster:
             cluster.start(store_options=cluster.folder_store())
             run = Run(cluster, {language: programs[language] for language in options.only or programs}, seed)
-            if options.old_servers:
-                run.each(check_old_servers)
-            elif options.own_queue:
+            if options.own_queue:
                 run.each(lambda model: own_queue.check_all(model.application))
             else:
                 run.check_all((options.step or [*steps.STEPS, *KILLS]) * options.rounds)

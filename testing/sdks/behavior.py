@@ -92,7 +92,6 @@ def main() -> None:
     parser.add_argument("--scenarios", default="", help="a regular expression for their names")
     parser.add_argument("--seed", type=int, default=1, help="of the faults, and of the choice between a token and signatures")
     parser.add_argument("--long", action="store_true", help="keep the default timeouts; add long outages, a promotion, nginx, mirrors and logins")
-    parser.add_argument("--must-fail", action="store_true", help="expect that each scenario fails, as with the SDKs of an earlier release")
     options = parser.parse_args()
     documented = re.findall(r"^\| \*\*(.+?)\*\*", PAGE.read_text(), re.MULTILINE)
     assert documented == list(ROWS), f"the manual has the rows {documented}"
@@ -112,7 +111,7 @@ def main() -> None:
         ]
         results = [run.result() for run in runs]
         assert results, "no scenario is selected"
-        assert set(results) == {not options.must_fail}, f"{results.count(True)} of {len(results)} scenarios have passed"
+        assert all(results), f"{results.count(True)} of {len(results)} scenarios have passed"
 
 
 if __name__ == "__main__":

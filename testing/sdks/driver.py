@@ -10,7 +10,6 @@ import traceback
 import types
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any
 
 from carnax import Carnax, CarnaxError, Key, Message, Postpone, Record, Reject
 
@@ -82,9 +81,9 @@ def account(key: str) -> list[str]:
 result: object = None
 match command:
     case "work":
-        # The clients of earlier releases lack this option.
-        stopping: dict[str, Any] = {"stop_timeout": timedelta(milliseconds=int(ms))} if (ms := os.environ.get("STOP_TIMEOUT_MS")) else {}
-        queue.work(handle, concurrency=concurrency, time_limit=int(argument) / 1_000 if argument else None, **stopping)
+        time_limit = int(argument) / 1_000 if argument else None
+        stop_timeout = timedelta(milliseconds=int(ms)) if (ms := os.environ.get("STOP_TIMEOUT_MS")) else None
+        queue.work(handle, concurrency=concurrency, time_limit=time_limit, stop_timeout=stop_timeout)
     case "serve":
         for part in argument.split(","):
             threading.Thread(target=serve, args=[part], daemon=True).start()

@@ -72,14 +72,9 @@ class Exchange(http.server.BaseHTTPRequestHandler):
             gateway.signed.append(signed)
         else:
             gateway.unsigned += 1
-        if not gateway.has_iam:
-            # Like a frontend of version 0.4.
-            if "authorization" in self.headers:
-                problem = {"type": "about:blank", "title": "unauthorized", "status": 401, "code": "unauthorized", "detail": "invalid header"}
-                return self.respond(401, json.dumps({**problem, "retryable": False, "side_effects": "none"}).encode(), "application/problem+json")
-        elif not signed or not gateway.is_allowed:
+        if gateway.has_iam and not (signed and gateway.is_allowed):
             return self.respond(403, b'{"Message":"Forbidden"}')
-        elif gateway.failures:
+        if gateway.failures:
             gateway.failures -= 1
             return self.respond(503, b"{}")
         self.respond(*self.forward(body))
@@ -87,7 +82,9 @@ class Exchange(http.server.BaseHTTPRequestHandler):
     do_GET = do_PUT = do_POST = do_DELETE = serve
 
     def forward(self, body: bytes) -> tuple[int, bytes, str]:
-        headers = {name: value for name, value in self.headers.items() if name.lower() not in ("authorization", "host")}
+        # Without IAM, a function URL passes the signature on.
+        removed = ("authorization", "host") if self.server.has_iam else ("host",)
+        headers = {name: value for name, value in self.headers.items() if name.lower() not in removed}
         with contextlib.closing(http.client.HTTPConnection(self.server.frontend, timeout=DEADLINE_SECONDS)) as connection:
             connection.request(self.command, self.path, body, headers)
             response = connection.getresponse()

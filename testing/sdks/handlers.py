@@ -77,10 +77,9 @@ def a_key_that_has_moved_is_not_empty(trial: Trial) -> None:
     sdk.frontend.call("PATCH", path, {"partitions": 8})
     assert outcomes(sdk) == {FOUND, REFUSED}
 
-    # The newest record is right, but the history is in two partitions. Below level 16, their order is unknown.
+    # The newest record is right, but the history is in two partitions.
     append_to_accounts(sdk, "2")
-    is_ordered = sdk.frontend.call("GET", "/v1/cluster")["metadata"]["feature_level"] >= 16
-    assert outcomes(sdk, 0) == {FOUND, f"{'found' if is_ordered else 'stale_routing'} stale_routing condition_failed"}
+    assert outcomes(sdk, 0) == {FOUND, "found stale_routing condition_failed"}
     for number in range(ACCOUNTS):
         mark_as_moved(sdk, f"account-{number}")
 

@@ -21,7 +21,6 @@ HERE = pathlib.Path(__file__).resolve().parent
 LISTS: dict[str, Sequence[Callable[[Sdk], None]]] = {
     "short": scenarios.SHORT,
     "long": scenarios.LONG,
-    "released": scenarios.RELEASED,
     "lambda": [examples.the_example_stores_a_result_for_each_job, *invocations.INVOCATIONS, *signing.SIGNING],
     "gateways": [*proxies.PROXIES, signed_curl.the_tutorial_signs_with_curl],
     "without-aws": signing.WITHOUT_LIBRARIES,

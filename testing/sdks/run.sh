@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the Python package, and runs the scenarios of all SDKs:
-# `testing/sdks/run.sh [package] [python] [streams] [short] [lambda] [gateways] [behavior] [released] [previous]`, all by default.
-# The parts `long`, `long-behavior` and `sdks-0.5` take minutes. `released` uses the servers of version 0.3, and `previous` those of the newest release.
+# `testing/sdks/run.sh [package] [python] [streams] [short] [lambda] [gateways] [behavior] [previous]`, all by default.
+# The parts `long` and `long-behavior` take minutes. `previous` uses the servers of the newest release.
 # Needs .ci/install.sh, `.ci/run build` and the build of .ci/typescript.sh.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
@@ -56,19 +56,6 @@ behavior() {
   "$scratch/behavior/bin/python" testing/sdks/behavior.py "$programs" "$programs/examples/scenario-driver" "$@"
 }
 
-# The scenarios must find the faults that the clients of version 0.5 are known to have.
-check_old_clients() {
-  local old=$scratch/0.5 commit=2e987da faults='each_page|token_may_fail|no_outcome|certificate|gateway_asks|idle_followers|has_moved|its_key'
-  has_history "$commit" || { offline "the clients of version 0.5 (this clone lacks the commit: git fetch --unshallow)"; return; }
-  extract "$commit" "$old" sdk/python sdk/typescript/{src,package.json,tsconfig.json}
-  mkdir "$old/sdk/typescript/test"
-  cp sdk/typescript/test/{driver,calls}.ts "$old/sdk/typescript/test"
-  ln --symbolic "$PWD/sdk/typescript/node_modules" "$old/sdk/typescript/"
-  sdk/typescript/node_modules/.bin/tsc --project "$old/sdk/typescript" --noCheck
-  PYTHONPATH=$old/sdk/python/src:$PYTHONPATH behavior --must-fail --only python --only typescript \
-    --typescript "$old/sdk/typescript/dist" --scenarios "$faults"
-}
-
 # Signatures and Lambda handlers, and then the packages without the libraries of AWS.
 check_lambda() {
   local driver=$programs/examples/scenario-driver
@@ -77,17 +64,16 @@ check_lambda() {
   "$scratch/wheel/bin/python" testing/sdks/main.py without-aws "$programs" "$driver" --only python --only typescript --typescript "$scratch/dist"
 }
 
-# on_release LIST COMMIT
-on_release() {
+check_previous() {
   local servers
-  servers=$(testing/released/servers.sh "$2")
-  [[ -z $servers ]] || scenarios "$1" "$servers"
+  servers=$(testing/released/servers.sh "${RELEASES[-1]}")
+  [[ -z $servers ]] || scenarios short "$servers"
 }
 
 has uv node || { left_out "the scenarios of the SDKs (there is no uv or Node.js)"; exit; }
 uv build --quiet --wheel --out-dir "$scratch" sdk/python
 install_client wheel "$scratch"/*.whl
-(($#)) || set -- package python streams short lambda gateways behavior released previous
+(($#)) || set -- package python streams short lambda gateways behavior previous
 for part; do
   case $part in
     package) check_package ;;
@@ -97,9 +83,7 @@ for part; do
     gateways) scenarios_with_aws gateways ;;
     behavior) behavior ;;
     long-behavior) behavior --long --seed 2 ;;
-    sdks-0.5) check_old_clients ;;
-    released) on_release released 2b60981 ;;
-    previous) on_release short "${RELEASES[-1]}" ;;
+    previous) check_previous ;;
     *) scenarios "$part" "$programs" ;;
   esac
 done

@@ -193,18 +193,6 @@ def twenty_sigterms_lose_and_repeat_nothing(sdk: Sdk) -> None:
     sigterm_loses_and_repeats_nothing(sdk, stops=20)
 
 
-def an_old_server_has_workers_but_no_scheduled_jobs(sdk: Sdk) -> None:
-    refusal = sdk.attempt("schedule", now_ms() + HOUR_MS).stderr
-    assert "deliver_at" in refusal or "cannot schedule" in refusal, refusal
-    sdk.add("fail")
-    sdk.add("reject")
-    sdk.add("postpone", delay_ms=HOUR_MS)
-    sdk.add("store", text=sdk.other_topic)
-    worker = sdk.start_worker()
-    sdk.wait_for(waiting=2, dropped=1, acknowledged=1, backlog=0)
-    worker.stop()
-
-
 SHORT: list[Callable[[Sdk], None]] = [
     a_job_of_two_leases_runs_once,
     default_attempts_span_ten_minutes_unless_the_queue_has_a_backoff,
@@ -218,5 +206,3 @@ SHORT: list[Callable[[Sdk], None]] = [
 ]
 # With the default settings of queues and workers.
 LONG = [five_minutes_of_failures_lose_no_job, a_job_of_ten_leases_runs_once, twenty_sigterms_lose_and_repeat_nothing]
-# For the servers of version 0.3.
-RELEASED = [an_old_server_has_workers_but_no_scheduled_jobs]

@@ -68,7 +68,6 @@ class Sdk:
         self.frontend = cluster.frontends[0]
         self.settings = {"PATH": os.environ["PATH"], "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}"}
         self.settings |= {"AWS_EC2_METADATA_DISABLED": "true", "EVENT": json.dumps(EVENT)}
-        # The Python client of an earlier release can replace the installed one.
         self.settings["PYTHONPATH"] = os.environ.get("PYTHONPATH", "")
         self.workers: list[Process] = []
         self.obstacle = cluster.folder / f"{name}.obstacle"

@@ -132,7 +132,7 @@ SETUPS: dict[Callable[[Objects], str], list[str]] = {
     Objects.captured_table: ["Admin.repair_table", "table repair", "Admin.declare_table_columns", "table migrate"],
     Objects.migrated_table: ["Admin.confirm_table_columns"],
     Objects.woken_queue: [
-        *("Admin.put_wakeup", "Admin.put_queue_wakeup", "Admin.wakeups", "Admin.wakeup_details", "Admin.delete_wakeup"),
+        *("Admin.put_wakeup", "Admin.put_queue_wakeup", "Admin.wakeup_details", "Admin.delete_wakeup"),
         *("wakeup put", "wakeup list", "wakeup delete"),
     ],
     Objects.group_with_member: ["Admin.remove_group_member", "group remove-member"],

@@ -1,13 +1,9 @@
 """Declarations, as the instances of a rolling deployment make them."""
 
 import concurrent.futures
-import dataclasses
-import unittest.mock
 from datetime import timedelta
-from typing import Any
 
 from carnax import CarnaxError, Record
-from carnax._transport import Request, Transport
 
 from dev_case import DevCase
 
@@ -62,21 +58,6 @@ class DeclareTest(DevCase):
         names = [f"together-{number}" for number in range(8)]
         for name in names:
             self.carnax.topic(name).declare()
-        with concurrent.futures.ThreadPoolExecutor(8) as pool, unittest.mock.patch("carnax._declare.declare_by_replacing", self.fail):
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda name: self.queue.declare([name]), names))
         self.assertEqual(self.queue.describe().topics, [self.name, *names])
-
-    def test_on_an_old_server_a_topic_is_added_again_after_a_concurrent_write(self) -> None:
-        send, others = Transport.send, [[self.name, "theirs"]]
-
-        async def overwrite(transport: Transport, request: Request) -> Any:
-            response = await send(transport, dataclasses.replace(request, path=request.path.replace("/declare", "/unknown")))
-            if request.method == "PUT" and others:
-                self.queue.create(others.pop())
-            return response
-
-        for name in ["ours", "theirs"]:
-            self.carnax.topic(name).declare()
-        with unittest.mock.patch.object(Transport, "send", overwrite):
-            self.queue.declare(["ours"])
-        self.assertEqual(self.queue.describe().topics, ["ours", self.name, "theirs"])

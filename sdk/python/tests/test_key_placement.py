@@ -38,7 +38,7 @@ def outcomes(topic: Topic, name: str) -> list[Any]:
     return found
 
 
-async def as_level_15(request: httpx.Request, send: Send) -> httpx.Response:
+async def without_placement(request: httpx.Request, send: Send) -> httpx.Response:
     response = await send()
     if request.url.params.get("at") != "latest":
         return response
@@ -157,11 +157,14 @@ class KeyPlacementTest(DevCase):
         producer.commit_transaction(DEADLINE_SECONDS)
         self.assertEqual(outcomes(topic, key), ["stale_routing"] * 3)
 
-    def test_keys_of_librdkafka_are_right_or_refused_if_the_cluster_names_no_partitions(self) -> None:
-        topic = self.new_topic(PARTITIONS)
-        partitions = self.produce(1)
-        with intercepted(as_level_15):
-            self.check_right_or_refused(topic, partitions)
+    def test_an_older_server_is_named(self) -> None:
+        async def without_route(request: httpx.Request, send: Send) -> httpx.Response:
+            request.url = request.url.copy_with(path="/v1/unknown")
+            return await send()
+
+        for server, code in [(without_placement, "feature_level_too_low"), (without_route, "route_not_found")]:
+            with intercepted(server):
+                self.assertRaisesRegex(CarnaxError, f"^{code}: .*older than this client", self.topic.key("k").latest)
 
     def test_a_kept_handle_notices_a_later_value_of_librdkafka(self) -> None:
         self.enterContext(unittest.mock.patch("carnax._key.POLL_SECONDS", 0.1))

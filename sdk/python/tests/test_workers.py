@@ -251,8 +251,8 @@ class CrashTest(DevCase):
             if not workers or workers[-1].poll() is not None:
                 workers.append(self.enterContext(subprocess.Popen([sys.executable, "-c", CRASHING_WORKER, self.endpoint, self.name])))
                 self.addCleanup(workers[-1].kill)
-            queue = self.queue.describe()
-            return queue.backlog + queue.leased + queue.waiting == 0 and len(workers) == 3
+            counts = self.queue.describe().counts
+            return counts["waiting"] + counts["scheduled"] + counts["leased"] == 0 and len(workers) == 3
 
         wait_for("the end of all jobs", is_finished)
         self.assertEqual([job.value for job in self.queue.messages("dead")], ["crash"])

@@ -1,4 +1,3 @@
-import { CarnaxError, tooOld } from './error.js';
 import { settling, TEST_RECEIPT } from './held.js';
 import { sendWithNewKey } from './idempotency.js';
 import { deriveIds, type Destination, type JobIds, withIds } from './job-id.js';
@@ -210,17 +209,10 @@ async function sendWithKey(
   scope: string,
   { idempotencyKey }: AppendOptions<unknown>,
 ): Promise<ApiResult> {
-  try {
-    if (idempotencyKey === undefined) return await sendWithNewKey(transport, request);
-    const headers = { ...request.headers, 'idempotency-key': `${scope}/${encodeURIComponent(idempotencyKey)}` };
-    return await transport.send({ ...request, headers });
-  } catch (error) {
-    if (!(error instanceof CarnaxError)) throw error;
-    if (error.message.includes('invalid once_ms 0:')) throw tooOld('a once key that ends with its job', error, '0.6');
-    if (error.message.includes('unknown field `once_until'))
-      throw tooOld('a once key that ends when its job starts', error, '0.7');
-    throw error.message.includes('unknown field `once') ? tooOld('once', error) : error;
-  }
+  if (idempotencyKey === undefined) return sendWithNewKey(transport, request);
+
+  const headers = { ...request.headers, 'idempotency-key': `${scope}/${encodeURIComponent(idempotencyKey)}` };
+  return transport.send({ ...request, headers });
 }
 
 function onceQuery({ once, onceForMs, onceUntil }: AppendOptions<unknown>): string {
@@ -255,7 +247,6 @@ function atomicBody(
     if (nextOffset !== undefined && !Number.isSafeInteger(nextOffset)) throw new TypeError('invalid nextOffset');
     return { topic, partition, expected_next_offset: nextOffset, fencing_token: fencingToken };
   });
-  // Earlier servers refuse the field.
   const receipts = ack.length > 0 ? `,"ack":${JSON.stringify(ack)}` : '';
   return `{"records":[${records.join(',')}],"conditions":${JSON.stringify(encoded)}${receipts}}`;
 }

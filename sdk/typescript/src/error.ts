@@ -1,5 +1,7 @@
 import type { Reason } from './reason.js';
 
+const UNKNOWN_CALL = ['route_not_found', 'method_not_allowed'];
+
 /** A request that failed, or a stream that ended without its last chunk. */
 export class CarnaxError extends Error {
   override readonly name = 'CarnaxError';
@@ -8,7 +10,7 @@ export class CarnaxError extends Error {
    * `invalid_response`, `signing_failed`, `token_failed`, `stream_failed`, `stream_idle`.
    */
   readonly code: string;
-  /** The cause, if the code has several, such as `topic_read_only`. Servers before version 0.5 send none. */
+  /** The cause, if the code has several, such as `topic_read_only`. */
   readonly reason?: Reason | undefined;
   /** The HTTP status; undefined without a response. */
   readonly status: number | undefined;
@@ -57,19 +59,21 @@ export function errorFromProblem(problem: unknown, status?: number): CarnaxError
   } = problem as Record<string, unknown>;
   if (typeof code !== 'string' || typeof retryable !== 'boolean') return undefined;
   const text = typeof detail === 'string' ? detail : typeof title === 'string' ? title : String(type);
-  return new CarnaxError(text, {
+  const properties: ErrorProperties = {
     code,
     status: typeof ownStatus === 'number' ? ownStatus : status,
     retryable,
     sideEffects: side_effects === 'none' ? 'none' : 'possible',
     facts,
-  });
+  };
+  return UNKNOWN_CALL.includes(code) ? olderServer(text, properties) : new CarnaxError(text, properties);
 }
 
-/** @param cause How the server has refused the request. */
-export function tooOld(feature: string, cause?: CarnaxError, version = '0.5'): CarnaxError {
-  const text = `the server does not support ${feature}: upgrade the cluster to version ${version}`;
-  return new CarnaxError(text, { code: 'feature_level_too_low', sideEffects: cause?.sideEffects ?? 'none', cause });
+/** Adds the remedy to a problem that shows that the server lacks a route or a field. */
+export function olderServer(text: string, properties: ErrorProperties): CarnaxError {
+  const advice =
+    'the server may be older than this client: upgrade the servers first, and run `carnax cluster upgrade`';
+  return new CarnaxError(`${text}; ${advice}`, properties);
 }
 
 /** The same error with the side effects of earlier attempts. */

@@ -9,7 +9,7 @@ export type { Group } from './group.js';
 export type { GroupRecord } from './group/batch.js';
 export type { JobIds } from './job-id.js';
 export type { Key, KeyRecord } from './key.js';
-export type { ListedMessage, Queue, QueueCounts, QueueDescription, QueueDetails, Redriven } from './queue.js';
+export type { ListedMessage, Queue, QueueDescription, Redriven } from './queue.js';
 export type { Enqueued } from './queue/enqueue.js';
 export type { LambdaHandler } from './queue/invocation.js';
 export type { JobState, JobStatus } from './queue/jobs.js';

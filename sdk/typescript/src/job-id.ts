@@ -41,13 +41,11 @@ export function deriveIds(records: readonly Destination[], ranges: readonly Offs
   return ids;
 }
 
-/** The properties are not enumerable: a result can always be copied and printed, and compares as in earlier versions. */
+/** The properties are not enumerable: a result can always be copied, printed and compared. */
 export function withIds<R extends object>(result: R, ids: readonly string[] | undefined): R & JobIds {
   const all = (): readonly string[] => {
     if (ids) return ids;
-    throw new Error(
-      'the records are stored, but their ids are unknown: the server is older than 0.5, or the topic has grown',
-    );
+    throw new Error('the records are stored, but their ids are unknown: the topic has grown');
   };
   const only = (): string | undefined => {
     if (all().length !== 1) throw new RangeError(`the append has ${all().length} records: use ids`);

@@ -1,8 +1,8 @@
 import { CarnaxError } from './error.js';
-import { fetchPartitions, type FetchOptions, type Position } from './fetch.js';
+import type { FetchOptions, Position } from './fetch.js';
 import { findAdded, type Known } from './key/elsewhere.js';
 import { keyBase64, KeyPartition } from './key/partition.js';
-import { type ApiRecord, decodeRecord } from './record.js';
+import type { ApiRecord } from './record.js';
 import type { Transport } from './transport.js';
 
 /** The place of one key in its partition. */
@@ -19,26 +19,9 @@ export interface FetchedKey {
 /** Reads the records of one key from an offset on. */
 export type KeyReader = (offset: number, options: FetchOptions) => Promise<FetchedKey>;
 
-/**
- * Returns a reader of one key. The server leaves out the other records of the partition. Servers of earlier versions
- * cannot, so this reader then does it.
- */
-export function keyReader(transport: Transport, { key, ...position }: KeyPosition): KeyReader {
-  let serverFilters = true;
-  return async (offset, options) => {
-    if (serverFilters) {
-      try {
-        return await fetchKey(transport, { ...position, key, offset }, options);
-      } catch (error) {
-        if (!isUnknownParameter(error)) throw error;
-        serverFilters = false;
-      }
-    }
-    const format = options.encoding === 'base64' ? 'bytes' : 'json';
-    const [fetched] = await fetchPartitions(transport, [{ ...position, offset }], options);
-    const records = (fetched?.records ?? []).filter(record => decodeRecord(0, record, format).key === key);
-    return { records, nextOffset: fetched?.next_offset ?? offset };
-  };
+/** Returns a reader of one key. The server leaves out the other records of the partition. */
+export function keyReader(transport: Transport, position: KeyPosition): KeyReader {
+  return (offset, options) => fetchKey(transport, { ...position, offset }, options);
 }
 
 /** Fails with `conflict` if the read with these parameters, which name a key, would miss a value in another partition. */
@@ -56,7 +39,7 @@ export async function checkOtherPartitions(
   } catch (error) {
     // The server has searched before it finds that the start is deleted.
     const isDeleted = error instanceof CarnaxError && error.code === 'offset_below_log_start';
-    if (!isDeleted && !isUnknownParameter(error)) throw error;
+    if (!isDeleted) throw error;
   }
 }
 
@@ -69,10 +52,7 @@ export async function checkAddedElsewhere(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const address = { transport, topic, format: 'bytes', keyBase64: keyBase64(key) } as const;
-  const current = await KeyPartition.locate(address, signal).catch((error: unknown) => {
-    if (!isUnknownParameter(error)) throw error;
-  });
-  const partition = current ? await findAdded(current, known, signal) : undefined;
+  const partition = await findAdded(await KeyPartition.locate(address, signal), known, signal);
   if (partition === undefined) return;
 
   const message =
@@ -103,9 +83,4 @@ async function fetchKey(
     signal,
   });
   return { records: response.records, nextOffset: response.next_offset };
-}
-
-/** Whether the server is of a release that cannot select a key. Those send no reason, so the text decides. */
-function isUnknownParameter(error: unknown): boolean {
-  return error instanceof CarnaxError && error.code === 'invalid_value' && error.message.includes('unknown field');
 }

@@ -42,14 +42,13 @@ interface Attempt<T> {
 /** The records with one key. A call that would miss a value in another partition fails with `stale_routing`. */
 export class Key<T> {
   readonly #address: KeyAddress;
-  readonly #others: OtherPartitions;
+  readonly #others = new OtherPartitions();
   #checked: Checked<T> | undefined;
   #unresolved: Attempt<T> | undefined;
 
   /** @internal */
   constructor(transport: Transport, topic: string, format: ValueFormat, key: string | Uint8Array) {
     this.#address = { transport, topic, format, keyBase64: keyBase64(key) };
-    this.#others = new OtherPartitions(transport);
   }
 
   /** The newest record, which can be a tombstone. Undefined if the key has no records. */

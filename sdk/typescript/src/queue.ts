@@ -10,16 +10,7 @@ import {
 } from './queue/declare.js';
 import { enqueue, type Enqueued, enqueueMany, type EnqueueManyOptions, type EnqueueOptions } from './queue/enqueue.js';
 import { type LambdaHandler, lambdaHandler } from './queue/invocation.js';
-import {
-  changeJobs,
-  findJob,
-  type FoundJob,
-  idsOf,
-  type JobOrId,
-  type JobStatus,
-  jobStatus,
-  sendToNewRoute,
-} from './queue/jobs.js';
+import { changeJobs, findJob, type FoundJob, idsOf, type JobOrId, type JobStatus, jobStatus } from './queue/jobs.js';
 import {
   type Message,
   QueueRequests,
@@ -38,23 +29,13 @@ export interface QueueDescription {
   /** Messages that wait for a worker. */
   backlog: number;
   leased: number;
-  /** Messages that were released with a delay that has not passed. */
-  waiting: number;
-  /** Messages that are not yet copied to the dead-letter topic. */
-  dead: number;
   /** The age of the oldest unfinished message, in milliseconds. */
   oldestAgeMs: number | undefined;
-}
-
-export interface QueueDetails extends QueueDescription {
   paused: boolean;
   /** Messages whose time of delivery has not come. */
   scheduled: number;
   /** Dead messages that can be sent back although they are in no dead-letter topic. */
   kept: number;
-}
-
-export interface QueueCounts {
   /** The number of messages in each list of `messages`, as the command line and the console show them. */
   counts: Record<'waiting' | 'scheduled' | 'leased' | 'dead', number>;
   status: 'running' | 'no_workers' | 'paused' | 'unknown' | (string & {});
@@ -63,8 +44,8 @@ export interface QueueCounts {
 }
 
 export interface ListedMessage<T> extends StoredRecord<T> {
-  /** The job id. Servers before version 0.5 send none. */
-  id?: string | undefined;
+  /** The job id. */
+  id: string;
   topic: string;
   deliveries: number;
   /** The end of its delay or lease, in milliseconds since 1970. */
@@ -89,7 +70,7 @@ export interface Redriven {
 interface MessagePage {
   messages: (ApiRecord &
     Position & {
-      id?: string;
+      id: string;
       deliveries: number;
       due_at?: number;
       failed_at?: number;
@@ -146,20 +127,20 @@ export class Queue<T> {
     await this.#transport.send({ method: 'PUT', path: this.#path, body: JSON.stringify({ topics, start, config }) });
   }
 
-  async describe(options: { signal?: AbortSignal | undefined } = {}): Promise<QueueDetails & QueueCounts> {
+  async describe(options: { signal?: AbortSignal | undefined } = {}): Promise<QueueDescription> {
     checkNames('the options of describe', options, ['signal']);
     const { signal } = options;
-    type Response = Omit<QueueDescription, 'oldestAgeMs'> &
-      Partial<QueueDetails & QueueCounts> & { oldest_age_ms?: number | null; limited_by?: string };
-    const request = { method: 'GET', path: this.#path, expectedField: 'config', signal } as const;
+    type Response = Omit<QueueDescription, 'oldestAgeMs' | 'limitedBy'> & {
+      oldest_age_ms?: number | null;
+      limited_by?: string;
+    };
+    const request = { method: 'GET', path: this.#path, expectedField: 'counts', signal } as const;
     const response = await this.#transport.send<Response>(request);
-    const { topics, config, backlog, leased, waiting, dead, paused = false, scheduled = 0, kept = 0 } = response;
+
+    const { topics, config, backlog, leased, paused, scheduled, kept, counts, status } = response;
     const oldestAgeMs = response.oldest_age_ms ?? undefined;
-    const counts = response.counts ?? { waiting: backlog + waiting, scheduled, leased, dead: dead + kept };
-    const status = response.status ?? (paused ? 'paused' : 'unknown');
     const limit = response.limited_by === undefined ? {} : { limitedBy: response.limited_by };
-    const details = { topics, config, backlog, leased, waiting, dead, oldestAgeMs, paused, scheduled, kept };
-    return { ...details, counts, status, ...limit };
+    return { topics, config, backlog, leased, oldestAgeMs, paused, scheduled, kept, counts, status, ...limit };
   }
 
   /** Stops deliveries. Workers can still settle the messages that they have. */
@@ -229,7 +210,7 @@ export class Queue<T> {
 
   async #clear(action: string, content: { body?: string }): Promise<void> {
     const request = { method: 'POST', path: `${this.#path}/${action}`, isIdempotent: false, ...content } as const;
-    const { warning } = await sendToNewRoute<{ warning?: string }>(this.#transport, request, action);
+    const { warning } = await this.#transport.send<{ warning?: string }>(request);
     if (warning !== undefined) console.warn(`carnax: ${action} of queue ${this.#name}: ${warning}`);
   }
 
@@ -354,7 +335,7 @@ export class Queue<T> {
   }
 }
 
-/** Positions where possible, because older servers know no ids. */
+/** Positions where possible, because a caller may have no ids. */
 function selection(chosen: readonly (Position | FoundJob)[]): object {
   if (typeof chosen === 'string') throw new TypeError('invalid messages: expected an array');
   const positions = chosen.filter((message): message is Position => typeof message === 'object' && 'offset' in message);

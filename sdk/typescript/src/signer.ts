@@ -77,15 +77,6 @@ export class Signer {
     return { method, url: origin + pathname + search.replaceAll('+', '%20'), headers: signed.headers, body };
   }
 
-  /**
-   * Stops signing after a 401, unless it is required. A function URL without IAM passes the signature on, and frontends
-   * before version 0.5 take it for an invalid token.
-   */
-  suspend(): boolean {
-    if (!this.#isRequired) this.#suspended = 'the frontend has refused an earlier signature';
-    return !this.#isRequired;
-  }
-
   /** Explains a response if it is a refusal by AWS. The next request then looks for credentials again. */
   refusal(response: Response, text: string, unsigned: string | undefined): string | undefined {
     const isAws = this.#region !== undefined || this.#isRequired;

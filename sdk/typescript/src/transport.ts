@@ -56,8 +56,6 @@ export interface ApiRequest {
   check?: (body: unknown) => CarnaxError | undefined;
   /** A successful response without this field is not from Carnax. */
   expectedField?: string;
-  /** Whether a retryable failure is repeated. Default: true. */
-  retry?: boolean;
   /** If not, it is repeated only after failures without side effects. Default: true. */
   isIdempotent?: boolean;
 }
@@ -65,7 +63,6 @@ export interface ApiRequest {
 interface Exchanged {
   response: Response;
   text: string;
-  isSigned: boolean;
   /** The explanation, if AWS has refused the request. */
   refusal: string | undefined;
 }
@@ -146,7 +143,7 @@ export class Transport {
         if (failedEndpoints % endpoints.length !== 0)
           [delay, mayHelp] = [0, mayHelp || error.code === 'connection_failed'];
       }
-      const mayRepeat = request.retry !== false && (request.isIdempotent !== false || sideEffects === 'none');
+      const mayRepeat = request.isIdempotent !== false || sideEffects === 'none';
       if (!mayRepeat || !mayHelp || Date.now() + delay + ATTEMPT_TIME_MIN_MS > deadline) {
         // The deadline has shortened the last attempt, so the error before it says more.
         const isCutOff = error.code === 'timeout' && timeoutMs === remaining;
@@ -187,7 +184,7 @@ export class Transport {
         const init = { ...head, body, signal, cache: 'no-store', redirect: 'manual' } as const;
         const response = await fetch(url, init);
         const text = await response.text();
-        return { response, text, isSigned: unsigned === undefined, refusal: signer.refusal(response, text, unsigned) };
+        return { response, text, refusal: signer.refusal(response, text, unsigned) };
       } catch (cause) {
         if (!signal.aborted) throw connectionError(endpoint, this.#hasSucceeded, cause);
         const properties = { code: 'timeout', retryable: true, sideEffects: 'possible', cause } as const;
@@ -195,13 +192,8 @@ export class Transport {
       }
     };
     return withTimeout(timeoutMs, request.signal, async signal => {
-      let exchanged = await exchange(signal);
+      const { response, text, refusal } = await exchange(signal);
       this.hasResponse = true;
-      if (exchanged.response.status === 401 && exchanged.isSigned && signer.suspend()) {
-        const second = await exchange(signal);
-        if (second.refusal === undefined) exchanged = second;
-      }
-      const { response, text, refusal } = exchanged;
       if (refusal !== undefined) {
         const properties = { code: 'invalid_response', status: response.status, retryable: this.#hasSucceeded };
         throw new CarnaxError(`unexpected response from ${endpoint}, status 403: ${refusal}`, properties);

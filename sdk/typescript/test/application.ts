@@ -26,7 +26,7 @@ let taken: string[] = [];
 async function handle({ id, value, deliveries, receipt, reject, postpone, signal }: Job<Task>): Promise<void> {
   if (!value) throw new Error('job without a value');
   const { action, gate } = value;
-  console.log(`started ${value.name} ${String(id)} ${Date.now()}`);
+  console.log(`started ${value.name} ${id} ${Date.now()}`);
   signal.addEventListener('abort', () => {
     console.log(`told ${value.name}`);
   });

@@ -79,16 +79,10 @@ test('a declared queue keeps its topics, progress and settings', async () => {
   await assert.rejects(queue.declare({ topics: ['missing'] }), { code: 'topic_not_found' });
 });
 
-test('on an old server, a declared topic is added again after a concurrent write', async () => {
-  await Promise.all(['ours', 'theirs'].map(name => carnax.topic(name).declare()));
-  let writes = 0;
-  const overwritten: typeof fetch = async (url, init) => {
-    const response = await fetch((url as string).replace('/declare', '/unknown'), init);
-    if (init?.method === 'PUT' && writes++ === 0) await carnax.queue('raced').create({ topics: ['theirs'] });
-    return response;
-  };
-  await new Carnax({ endpoint: server.endpoint, fetch: overwritten }).queue('raced').declare({ topics: ['ours'] });
-  assert.deepEqual((await carnax.queue('raced').describe()).topics, ['ours', 'theirs']);
+test('an older server is named', async () => {
+  const withoutRoute: typeof fetch = (url, init) => fetch((url as string).replace('/declare', '/unknown'), init);
+  const queue = new Carnax({ endpoint: server.endpoint, fetch: withoutRoute }).queue('refused');
+  await assert.rejects(queue.declare(), { code: 'route_not_found', message: /older than this client/ });
 });
 
 test('a handler that blocks beyond its lease is aborted, with a warning', OPTIONS, async () => {

@@ -35,8 +35,8 @@ async function drain(queue: Queue<number>, work: (signal: AbortSignal) => Promis
   const stop = new AbortController();
   const watch = async (): Promise<void> => {
     for (;;) {
-      const { backlog, leased, waiting, dead } = await queue.describe();
-      if (backlog + leased + waiting + dead === 0 || stop.signal.aborted) break;
+      const { counts } = await queue.describe();
+      if (counts.waiting + counts.scheduled + counts.leased === 0 || stop.signal.aborted) break;
       await pause(50);
     }
     stop.abort();

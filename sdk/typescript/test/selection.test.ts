@@ -91,15 +91,9 @@ test('one key is read and followed, until it moves to another partition', async 
   const topic = carnax.topic<number>('keys');
   await topic.create();
   await topic.append([key, 'other', key, 'other'].map((name, value) => ({ key: name, value })));
-  const older = new Carnax({
-    endpoint: server.endpoint,
-    fetch: (input, init) => fetch((input as string).replace('?key=', '?unknown='), init),
-  });
-  for (const client of [carnax, older]) {
-    assert.deepEqual(await values(client.topic('keys').read({ key })), [0, 2]);
-    const bytes = client.topic('keys', { as: 'bytes' }).read({ key, from: { offset: 1 } });
-    assert.deepEqual(await values(bytes), [new TextEncoder().encode('2')]);
-  }
+  assert.deepEqual(await values(topic.read({ key })), [0, 2]);
+  const bytes = carnax.topic('keys', { as: 'bytes' }).read({ key, from: { offset: 1 } });
+  assert.deepEqual(await values(bytes), [new TextEncoder().encode('2')]);
   const follower = topic.read({ key, from: { offset: 3 }, follow: true });
   const next = follower.next();
   await topic.append({ key, value: 4 });
@@ -153,7 +147,7 @@ test('a key in another partition is not reported as missing', async t => {
   assert.deepEqual(await values(topic.read({ key: 'absent' })), []);
   assert.equal(warn.mock.callCount(), 0);
 
-  // More than a frontend searches below feature level 16.
+  // Large records of other keys cause no search.
   const filler = { value: randomBytes(600_000).toString('base64'), partition: 1 - partitionOf('absent', 2) };
   for (let count = 0; count < 20; count++) await carnax.topic<string>('elsewhere').append(filler);
   assert.deepEqual(await values(topic.read({ key: 'absent' })), []);
@@ -163,10 +157,15 @@ test('a key in another partition is not reported as missing', async t => {
     endpoint: server.endpoint,
     fetch: async (input, init) => {
       const response = await fetch(input, init);
-      const body = { ...((await response.json()) as object), warning: 'not searched completely' };
+      const body = {
+        ...((await response.json()) as object),
+        warning: 'not searched completely',
+        other_partitions: undefined,
+      };
       return Response.json(body, { headers: { 'carnax-request-id': '1' } });
     },
   });
   assert.deepEqual(await values(older.topic('elsewhere').read({ key: 'absent' })), []);
   assert.match(String(warn.mock.calls[0]?.arguments[0]), /not searched completely/);
+  await assert.rejects(older.topic('elsewhere').key('absent').latest(), /older than this client/);
 });

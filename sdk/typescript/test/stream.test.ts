@@ -34,12 +34,12 @@ async function read(stream: Stream<string>, cursor?: string): Promise<string[]> 
   return chunks;
 }
 
-/** A client that notes its paths, and can change the parameters that it sends. */
-function observed(paths: string[], change = (url: string): string => url): Carnax {
+/** A client that notes its paths. */
+function observed(paths: string[]): Carnax {
   return new Carnax({
     endpoint: server.endpoint,
     fetch: (input, init) => {
-      const url = change(input as string);
+      const url = input as string;
       paths.push(new URL(url).pathname);
       return fetch(url, init);
     },
@@ -56,13 +56,10 @@ test('two answers at once in one chat stay apart', async () => {
   assert.deepEqual(await Promise.all(readers), [WORDS, REVERSED]);
   assert.deepEqual(await read(streams[0]), WORDS);
 
-  // The server leaves out the other answer. A server of an earlier version refuses the parameter, and the client does it.
-  const [paths, paths2]: [string[], string[]] = [[], []];
+  // The server leaves out the other answer.
+  const paths: string[] = [];
   assert.deepEqual(await read(observed(paths).stream(streams[1].id)), REVERSED);
   assert.ok(!paths.includes('/v1/fetch'));
-  const older = observed(paths2, url => url.replace('?key=', '?unknown='));
-  assert.deepEqual(await read(older.stream(streams[1].id)), REVERSED);
-  assert.deepEqual(paths2.slice(0, 2), ['/v1/topics/chats/records', '/v1/fetch']);
 });
 
 test('any instance can stop the writer', async () => {

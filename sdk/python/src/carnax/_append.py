@@ -8,9 +8,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from carnax._duration import Duration, to_seconds
-from carnax._error import CarnaxError
 from carnax._idempotency import send_with_new_key, with_key
-from carnax._job import job_id, too_old
+from carnax._job import job_id
 from carnax._leases import TEST_RECEIPT, Message, millis, settling
 from carnax._record import Record, encode
 from carnax._transport import Request, Transport, present, quoted
@@ -50,7 +49,7 @@ class AppendResult:
     def ids(self) -> list[str]:
         """The job id of each record, in the order of the call."""
         if self._ids is None:
-            raise LookupError("the records are stored, but their ids are unknown: the server is older than 0.5, or the topic has grown")
+            raise LookupError("the records are stored, but their ids are unknown: the topic has grown")
         return self._ids
 
     @property
@@ -101,19 +100,11 @@ async def append(transport: Transport, scope: str, records: Iterable[tuple[str, 
 
 async def send(transport: Transport, scope: str, request: Request, options: AppendOptions) -> Any:
     """With a key, a retry gets the first response, instead of failing at a condition that its own records have changed."""
-    try:
-        if options.idempotency_key is None:
-            return await send_with_new_key(transport, request)
-        key = f"{quoted(scope)}/{quoted(options.idempotency_key)}"
-        return await transport.send(with_key(request, key))
-    except CarnaxError as error:
-        if options.once is not None and "unknown field `once_until" in str(error):
-            raise too_old("a once key that ends when its job starts", error.side_effects, "0.7") from error
-        if options.once is not None and "unknown field `once" in str(error):
-            raise too_old("once", error.side_effects) from error
-        if options.once is not None and "invalid once_ms 0:" in str(error):
-            raise too_old("a once key that ends with its job", error.side_effects, "0.6") from error
-        raise
+    if options.idempotency_key is None:
+        return await send_with_new_key(transport, request)
+
+    key = f"{quoted(scope)}/{quoted(options.idempotency_key)}"
+    return await transport.send(with_key(request, key))
 
 
 def once_query(options: AppendOptions) -> str:

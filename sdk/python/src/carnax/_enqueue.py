@@ -65,16 +65,13 @@ async def enqueue(transport: Transport, queue: str, topic: str | None, records: 
 
 async def default_topic(transport: Transport, queue: str) -> str:
     known, key = TOPICS.setdefault(transport, {}), (transport.endpoint, queue)
-    former, until = known.get(key, ("", -math.inf))
+    topic, until = known.get(key, ("", -math.inf))
     if time.monotonic() < until:
-        return former
+        return topic
+
     details = await transport.send(Request("GET", f"/queues/{quoted(queue)}", expected_field="topics"))
-    topics: list[str] = details["topics"]
-    if "default_topic" in details:
-        known[key] = (details["default_topic"], time.monotonic() + TOPIC_CACHE_SECONDS)
-    # Below feature level 15, a cluster names no default, and does not check the queue of an append.
-    elif found := topics if len(topics) == 1 else [name for name in (queue, former) if name in topics]:
-        known[key] = (found[0], -math.inf)
-    else:
-        raise ValueError(f"queue {queue} has {len(topics)} topics: choose one with topic=")
+    if "default_topic" not in details:
+        raise ValueError(f"queue {queue} has {len(details['topics'])} topics: choose one with topic=")
+
+    known[key] = (details["default_topic"], time.monotonic() + TOPIC_CACHE_SECONDS)
     return known[key][0]

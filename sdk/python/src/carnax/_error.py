@@ -16,7 +16,7 @@ class CarnaxError(Exception):
     Readers of a stream also get `stream_failed` and `stream_idle`.
     """
     reason: Reason | str | None
-    """The cause, if the code has several. It is plain text if it is newer than this client. Servers before 0.5 send none."""
+    """The cause, if the code has several. It is plain text if it is newer than this client."""
     status: int | None
     """The HTTP status, if there was a response."""
     retryable: bool
@@ -37,3 +37,9 @@ class CarnaxError(Exception):
 
     def __str__(self) -> str:
         return f"{self.code}: {self.facts.get('detail') or self.facts.get('title')}"
+
+
+def older_server(problem: Mapping[str, Any]) -> CarnaxError:
+    """Adds the remedy to a problem that shows that the server lacks a route or a field."""
+    advice = "the server may be older than this client: upgrade the servers first, and run `carnax cluster upgrade`"
+    return CarnaxError({**problem, "detail": f"{problem.get('detail')}; {advice}"})

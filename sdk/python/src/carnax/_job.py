@@ -15,7 +15,7 @@ Item = TypeVar("Item")
 
 class HasId(Protocol):
     @property
-    def id(self) -> str | None: ...
+    def id(self) -> str: ...
 
 
 JobOrId = str | HasId
@@ -48,8 +48,6 @@ def id_of(job: JobOrId) -> str:
     if not isinstance(job, str) and not hasattr(job, "id"):
         raise ValueError(f"invalid job: {job!r}, expected its id or its message")
     text = job if isinstance(job, str) else job.id
-    if text is None:
-        raise too_old("job ids")
     if not isinstance(text, str) or not text:
         raise ValueError(f"invalid job id: {text!r}")
     return text
@@ -68,20 +66,14 @@ def ids_of(jobs: Iterable[JobOrId | None]) -> list[str]:
 
 async def job_status(transport: Transport, path: str, job: JobOrId) -> JobStatus:
     request = Request("GET", f"{path}/messages/{quoted(id_of(job))}?encoding=base64")
-    response = await send_to_new_route(transport, request, "job ids")
-    return status_of(response)
+    return status_of(await transport.send(request))
 
 
 async def find_job(transport: Transport, path: str, once: str, topic: str | None) -> JobStatus | None:
     if not isinstance(once, str):
         raise ValueError(f"invalid once: {once!r}, expected a string")
     query = urllib.parse.urlencode(present(once=once, topic=topic, encoding="base64"), quote_via=urllib.parse.quote)
-    try:
-        response = await transport.send(Request("GET", f"{path}/messages?{query}", expected_field="messages"))
-    except CarnaxError as error:
-        if error.code != "route_not_found" and "unknown field `once" not in str(error):
-            raise
-        raise too_old("finding a job by its once key", version="0.6") from error
+    response = await transport.send(Request("GET", f"{path}/messages?{query}", expected_field="messages"))
     return next(map(status_of, response["messages"]), None)
 
 
@@ -99,24 +91,10 @@ async def change_jobs(transport: Transport, path: str, action: str, jobs: Iterab
     for first in range(0, len(ids), REQUEST_IDS_MAX):
         request = Request("POST", f"{path}/{action}", {"ids": ids[first : first + REQUEST_IDS_MAX], **fields})
         try:
-            states += [result["state"] for result in (await send_to_new_route(transport, request, "job ids"))["results"]]
+            states += [result["state"] for result in (await transport.send(request))["results"]]
         except CarnaxError as error:
             error.side_effects |= first > 0
             raise
 
     remaining = iter(states)
     return [None if job is None else next(remaining) for job in given]
-
-
-async def send_to_new_route(transport: Transport, request: Request, feature: str) -> Any:
-    try:
-        return await transport.send(request)
-    except CarnaxError as error:
-        if error.code != "route_not_found":
-            raise
-        raise too_old(feature, error.side_effects) from error
-
-
-def too_old(feature: str, side_effects: bool = False, version: str = "0.5") -> CarnaxError:
-    detail = f"the server does not support {feature}: upgrade the cluster to version {version}"
-    return CarnaxError({"code": "feature_level_too_low", "detail": detail, "side_effects": "possible" if side_effects else "none"})

@@ -9,7 +9,6 @@ import re
 from carnax._error import CarnaxError
 from carnax._key_partition import KeyPartition
 from carnax._record import StoredRecord
-from carnax._transport import Request, quoted
 
 MOVED_TO_HEADER = "carnax-moved-to"
 
@@ -26,12 +25,11 @@ class OtherPartitions:
 
     async def check(self, current: KeyPartition, last: int | None) -> Known:
         """Fails if another partition has a value of the key or deletes it, unless the record at the offset `last` is known to be newer."""
-        others = await all_others(current) if current.others is None else current.others
-        known = {index: offsets.stop for index, offsets in others.items()}
+        known = {index: offsets.stop for index, offsets in current.others.items()}
         if last is not None and current.newer_from is not None and last >= current.newer_from:
             return known
 
-        for index, offsets in others.items():
+        for index, offsets in current.others.items():
             start = max(offsets.start, self._searched.get((current.topic_id, index), 0))
             if start >= offsets.stop:
                 continue
@@ -45,7 +43,7 @@ class OtherPartitions:
 
 async def check_added(current: KeyPartition, known: Known) -> None:
     """After an append, fails if the key has got a record in another partition since a search."""
-    for index, offsets in (current.others or {}).items():
+    for index, offsets in current.others.items():
         start = max(offsets.start, known.get(index, 0))
         if start >= offsets.stop:
             continue
@@ -69,12 +67,6 @@ def moved_to(tombstone: StoredRecord, index: int) -> int | None:
     value = next((value for name, value in tombstone.headers if name == MOVED_TO_HEADER), None)
     match = re.fullmatch(f"{index}:([0-9]{{1,19}})", value) if isinstance(value, str) else None
     return int(match[1]) if match else None
-
-
-async def all_others(current: KeyPartition) -> dict[int, range]:
-    """A cluster below feature level 16 does not know where its keys are."""
-    response = await current.transport.send(Request("GET", f"/topics/{quoted(current.topic)}/offsets?at=latest", expected_field="offsets"))
-    return {end["partition"]: range(end["offset"]) for end in response["offsets"] if end["partition"] != current.index}
 
 
 def found_in(current: KeyPartition, index: int) -> CarnaxError:

@@ -4,7 +4,7 @@ import dataclasses
 import urllib.parse
 from typing import Any, Self
 
-from carnax._error import CarnaxError
+from carnax._error import CarnaxError, older_server
 from carnax._record import StoredRecord, decode, to_base64
 from carnax._transport import Request, Transport, present, quoted
 
@@ -31,8 +31,8 @@ class KeyPartition:
     topic_id: str
     index: int
     offsets: range
-    # The offsets of other partitions that may have a value of the key. None if the cluster does not know them.
-    others: dict[int, range] | None
+    # The offsets of other partitions that may have a value of the key.
+    others: dict[int, range]
     # The records from this offset on are newer than all of those.
     newer_from: int | None
 
@@ -40,9 +40,11 @@ class KeyPartition:
     async def locate(cls, transport: Transport, topic: str, key: bytes) -> Self:
         """Asks the server."""
         found = await transport.send(Request("GET", key_path(topic, key, at="latest"), expected_field="topic_id"))
+        if "other_partitions" not in found:
+            raise older_server({"code": "feature_level_too_low", "detail": "the response lacks other_partitions", "side_effects": "none"})
+
         offsets = range(found["log_start_offset"], found["high_watermark"])
-        listed = found.get("other_partitions")
-        others = None if listed is None else {other["partition"]: range(other["from"], other["until"]) for other in listed}
+        others = {other["partition"]: range(other["from"], other["until"]) for other in found["other_partitions"]}
         return cls(transport, topic, key, found["topic_id"], found["partition"], offsets, others, found.get("newest_from"))
 
     async def page(self, offset: int | None, wait: float = 0, bytes_max: int | None = None) -> Page:

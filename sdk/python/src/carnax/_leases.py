@@ -35,8 +35,8 @@ class Message(StoredRecord):
     receipt: str = dataclasses.field(repr=False)
     cancelled: threading.Event = dataclasses.field(default_factory=threading.Event, repr=False, compare=False)
     """Set at the time limit, when the lease is lost, and when the job or the worker is cancelled. A thread should look at this."""
-    id: str | None = dataclasses.field(default=None, kw_only=True)
-    """The job id, as its append has returned it. None from servers before 0.5."""
+    id: str = dataclasses.field(kw_only=True)
+    """The job id, as its append has returned it."""
 
 
 class Reject(Exception):
@@ -135,10 +135,6 @@ class Settlement:
     def body(self) -> dict[str, Any]:
         return {name: entries for name, entries in vars(self).items() if entries}
 
-    def body_of_version_0_3(self) -> dict[str, Any]:
-        release = [{"receipt": entry["receipt"], "delay_ms": entry["default_delay_ms"]} for entry in self.release]
-        return {"ack": self.ack, "renew": self.renew, "release": release + self.postpone, "reject": [entry["receipt"] for entry in self.reject]}
-
 
 class Leases:
     def __init__(self, transport: Transport, path: str) -> None:
@@ -160,7 +156,7 @@ class Leases:
             raise
         warn_of_repeats(lost_receipts(response) if ack else set())
         return [
-            Message(**decode(message), deliveries=message["deliveries"], receipt=message["receipt"], id=message.get("id"))
+            Message(**decode(message), deliveries=message["deliveries"], receipt=message["receipt"], id=message["id"])
             for message in response["messages"]
         ]
 
@@ -176,23 +172,17 @@ class Leases:
                 error.side_effects = True
                 raise
 
-        async def send(body: dict[str, Any]) -> Any:
-            body |= present(lease_ms=millis(lease))
-            seconds = min(attempt_seconds, ATTEMPT_SECONDS)
-            return await self._transport.send(Request("POST", f"{self._path}/settle", body, attempt_seconds=seconds, expected_field="results"))
-
         if len(settlement) > RECEIPTS_MAX:
             return await send_halves()
+
+        body = settlement.body() | present(lease_ms=millis(lease))
+        request = Request("POST", f"{self._path}/settle", body, attempt_seconds=min(attempt_seconds, ATTEMPT_SECONDS), expected_field="results")
         try:
-            response = await send(settlement.body())
+            response = await self._transport.send(request)
         except CarnaxError as error:
             if error.code == "too_large" and len(settlement) > 1:
                 return await send_halves()
-            if error.code not in ("too_large", "malformed", "invalid_value", "feature_level_too_low"):
-                raise
-            response = await send(settlement.body_of_version_0_3())
-            if settlement.postpone:
-                LOG.warning("the cluster cannot postpone messages before its upgrade, so their deliveries count")
+            raise
         return lost_receipts(response)
 
 

@@ -15,7 +15,7 @@ from carnax._duration import Duration, to_seconds
 from carnax._enqueue import Enqueued, delivery_time, enqueue
 from carnax._handler import Handler, HandlerRunner
 from carnax._invocation import Context, Invocation, LambdaHandler, invocation_response
-from carnax._job import JobOrId, JobStatus, change_jobs, find_job, ids_of, job_status, listed, send_to_new_route
+from carnax._job import JobOrId, JobStatus, change_jobs, find_job, ids_of, job_status, listed
 from carnax._leases import LOG, Leases, Message, Settlement, settling
 from carnax._persist import persist
 from carnax._record import Headers, Record, StoredRecord, decode, to_millis
@@ -36,19 +36,15 @@ class QueueDescription:
     backlog: int
     """Messages that wait for a worker."""
     leased: int
-    waiting: int
-    """Messages that were released or postponed with a delay that has not passed."""
-    dead: int
-    """Dead messages that are not in the dead-letter topic yet."""
-    kept: int = 0
+    kept: int
     """Dead messages that can be sent back although they are in no dead-letter topic."""
-    scheduled: int = 0
-    paused: bool = False
-    oldest_age_ms: int | None = None
-    counts: dict[str, int] = dataclasses.field(default_factory=dict)
+    scheduled: int
+    paused: bool
+    counts: dict[str, int]
     """The number of messages in each list of `messages`, as the command line and the console show them."""
-    status: str = "unknown"
+    status: str
     """`running`, `no_workers`, `paused` or `unknown`."""
+    oldest_age_ms: int | None = None
     limited_by: str | None = None
     """The limit that holds back messages that are due, such as `rate.max`."""
 
@@ -64,9 +60,8 @@ class ListedMessage(StoredRecord):
     """The text of its last failure."""
     omitted: str | None
     """Why its contents are missing: `too_large` or `damaged`."""
-    id: str | None = None
-    """None from servers before 0.5."""
-    failed_at: int | None = None
+    id: str
+    failed_at: int | None
     """The time of its death or its last failure, in milliseconds since 1970."""
 
 
@@ -155,11 +150,7 @@ class AsyncQueue:
         await self._transport.send(Request("PUT", self._path, {"topics": topics, "config": encode_config(config), "start": start}))
 
     async def describe(self) -> QueueDescription:
-        response = await self._transport.send(Request("GET", self._path, expected_field="config"))
-        if "counts" not in response:
-            waiting, dead = response["backlog"] + response["waiting"], response["dead"] + response.get("kept", 0)
-            response["counts"] = {"waiting": waiting, "scheduled": response.get("scheduled", 0), "leased": response["leased"], "dead": dead}
-            response["status"] = "paused" if response.get("paused") else "unknown"
+        response = await self._transport.send(Request("GET", self._path, expected_field="counts"))
         return QueueDescription(**{field.name: response[field.name] for field in dataclasses.fields(QueueDescription) if field.name in response})
 
     async def pause(self) -> None:
@@ -211,7 +202,7 @@ class AsyncQueue:
         await self._clear("reset", {"to": to})
 
     async def _clear(self, action: str, body: object) -> None:
-        response = await send_to_new_route(self._transport, Request("POST", f"{self._path}/{action}", body, is_idempotent=False), action)
+        response = await self._transport.send(Request("POST", f"{self._path}/{action}", body, is_idempotent=False))
         if "warning" in response:
             LOG.warning("%s of queue %s: %s", action, self._name, response["warning"])
 
@@ -338,7 +329,7 @@ class AsyncQueue:
 
 
 def selection(messages: Iterable[StoredRecord] | Iterable[JobOrId | None]) -> dict[str, Any]:
-    """Positions where possible, because older servers know no ids."""
+    """Positions where possible, because a record that was read from a topic has no id."""
     chosen: list[Any] = listed(messages)
     if not all(hasattr(message, "offset") for message in chosen):
         return {"ids": ids_of(chosen)}

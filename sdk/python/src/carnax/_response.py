@@ -6,9 +6,10 @@ from typing import Any
 
 import httpx
 
-from carnax._error import CarnaxError
+from carnax._error import CarnaxError, older_server
 
 REQUEST_ID = "carnax-request-id"
+UNKNOWN_CALL = ("route_not_found", "method_not_allowed")
 # What OpenSSL reports for a response that is not TLS.
 NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 
@@ -39,7 +40,7 @@ def read_response(response: httpx.Response, expected_field: str | None) -> dict[
     if isinstance(body, dict) and response.is_success:
         return body if expected_field is None or expected_field in body else None
     if isinstance(body, dict) and "code" in body and "retryable" in body:
-        raise CarnaxError(body)
+        raise older_server(body) if body["code"] in UNKNOWN_CALL else CarnaxError(body)
     return None
 
 

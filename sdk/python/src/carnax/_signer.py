@@ -89,15 +89,6 @@ class Signer:
         self._has_signed = True
         return None
 
-    def suspend(self) -> bool:
-        """Stops signing after a 401, unless it is required.
-
-        A function URL without IAM passes the signature on, and frontends before version 0.5 take it for an invalid token.
-        """
-        if not self._is_required:
-            self._suspended = "the frontend has refused an earlier signature"
-        return not self._is_required
-
     def refusal(self, response: httpx.Response, unsigned: str | None) -> str | None:
         """Explains a response if it is a refusal by AWS. The next request then looks for credentials again."""
         if not self._is_aws or response.status_code != 403 or "problem+json" in response.headers.get("content-type", ""):

@@ -141,7 +141,6 @@ class Request:
     """Raises an error that the body of a successful response contains."""
     expected_field: str | None = None
     """A successful response without this field is not from Carnax."""
-    retry: bool = True
     is_idempotent: bool = True
     """If not, it is repeated only after failures without side effects."""
     attempt_headers: Callable[[], Mapping[str, str]] = dict
@@ -186,7 +185,7 @@ class Transport(abc.ABC):
                     # Another endpoint may also have a certificate that is trusted.
                     if failed_endpoints % len(endpoints):
                         delay, may_help = 0, may_help or error.code == "connection_failed"
-                may_repeat = request.retry and may_help and (request.is_idempotent or not side_effects)
+                may_repeat = may_help and (request.is_idempotent or not side_effects)
                 if not may_repeat or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
                     # The deadline has shortened the last attempt, so the error before it says more.
                     if previous and error.code == "timeout" and seconds < attempt_seconds + request.wait:
@@ -207,22 +206,18 @@ class Transport(abc.ABC):
         timeout = {"timeout": httpx.Timeout(seconds).as_dict()}
         signer = self.settings.signer(endpoint)
 
-        async def exchange() -> tuple[httpx.Response, str | None]:
-            outgoing = httpx.Request(request.method, url, headers=headers, content=content, extensions=timeout)
-            unsigned = await self.call_blocking(lambda: signer.sign(outgoing)) if signer.may_block else signer.sign(outgoing)
-            if await self._needs_loopback(outgoing.url.host):
-                send_to_loopback(outgoing)
-            try:
-                return await (self._for_polls if request.wait else self).exchange(outgoing), unsigned
-            except httpx.RequestError as error:
-                raise connection_error(endpoint, error, self.settings.has_succeeded) from error
+        outgoing = httpx.Request(request.method, url, headers=headers, content=content, extensions=timeout)
+        unsigned = await self.call_blocking(lambda: signer.sign(outgoing)) if signer.may_block else signer.sign(outgoing)
+        if await self._needs_loopback(outgoing.url.host):
+            send_to_loopback(outgoing)
 
-        response, unsigned = await exchange()
+        try:
+            response = await (self._for_polls if request.wait else self).exchange(outgoing)
+        except httpx.RequestError as error:
+            raise connection_error(endpoint, error, self.settings.has_succeeded) from error
+
         self.settings.has_response = True
-        if response.status_code == 401 and not unsigned and signer.suspend():
-            second, reason = await exchange()
-            response = response if signer.refusal(second, reason) else second
-        elif cause := signer.refusal(response, unsigned):
+        if cause := signer.refusal(response, unsigned):
             detail = f"unexpected response from {endpoint}, status 403: {cause}"
             retryable = self.settings.has_succeeded
             raise CarnaxError({"code": "invalid_response", "detail": detail, "status": 403, "retryable": retryable, "side_effects": "none"})
@@ -333,7 +328,7 @@ def to_json(value: object) -> str:
 
 
 def present(**fields: object) -> dict[str, object]:
-    """Leaves out the fields that are None, because an older server refuses those that it does not know."""
+    """Leaves out the fields that are None."""
     return {name: value for name, value in fields.items() if value is not None}
 
 

@@ -1,10 +1,8 @@
 // Finds the values of a key in other partitions, where another client or added partitions have left them.
 // docs/dev/design/key-reads.md has the reasons.
 import { CarnaxError } from '../error.js';
-import { findOffsets } from '../offsets.js';
 import type { StoredRecord } from '../record.js';
-import type { Transport } from '../transport.js';
-import type { KeyPartition, OtherPartition } from './partition.js';
+import type { KeyPartition } from './partition.js';
 
 const MOVED_TO_HEADER = 'carnax-moved-to';
 
@@ -13,13 +11,8 @@ export type Known = Map<number, number>;
 
 /** For one handle, which searches no record twice. */
 export class OtherPartitions {
-  readonly #transport: Transport;
   /** By topic id and partition: an offset before which the key has no value. */
   readonly #searched = new Map<string, number>();
-
-  constructor(transport: Transport) {
-    this.#transport = transport;
-  }
 
   /** Fails if another partition has a value of the key or deletes it, unless the record at `last` is known to be newer. */
   async check(
@@ -27,7 +20,7 @@ export class OtherPartitions {
     last: number | undefined,
     signal: AbortSignal | undefined,
   ): Promise<Known> {
-    const others = current.others ?? (await this.#all(current, signal));
+    const { others } = current;
     const known = new Map(others.map(({ partition, until }) => [partition, until]));
     if (last !== undefined && current.newerFrom !== undefined && last >= current.newerFrom) return known;
 
@@ -44,13 +37,6 @@ export class OtherPartitions {
     }
     return known;
   }
-
-  /** A cluster below feature level 16 does not know where its keys are. */
-  async #all(current: KeyPartition<unknown>, signal: AbortSignal | undefined): Promise<OtherPartition[]> {
-    const { offsets } = await findOffsets(this.#transport, current.topic, 'latest', signal);
-    const all = offsets.map((until, partition) => ({ partition, from: 0, until }));
-    return all.filter(({ partition }) => partition !== current.index);
-  }
 }
 
 /** Returns another partition in which the key has got a record since `known`, which it advances. */
@@ -59,7 +45,7 @@ export async function findAdded(
   known: Known,
   signal: AbortSignal | undefined,
 ): Promise<number | undefined> {
-  for (const { partition, from, until } of current.others ?? []) {
+  for (const { partition, from, until } of current.others) {
     const start = Math.max(from, known.get(partition) ?? 0);
     if (start >= until) continue;
 

@@ -1,5 +1,5 @@
 import { encodeBase64 } from '../base64.js';
-import { CarnaxError } from '../error.js';
+import { CarnaxError, olderServer } from '../error.js';
 import { type ApiRecord, decodeRecord, encodingOf, type StoredRecord, type ValueFormat } from '../record.js';
 import type { Transport } from '../transport.js';
 
@@ -36,7 +36,7 @@ interface PageOptions {
 }
 
 /** Offsets of another partition that may have a value of the key. */
-export interface OtherPartition {
+interface OtherPartition {
   partition: number;
   from: number;
   until: number;
@@ -69,19 +69,18 @@ export class KeyPartition<T> {
   /** The offsets that were readable when the partition was located: from `start` to before `end`. */
   readonly start: number;
   readonly end: number;
-  /** Undefined if the cluster does not know them. */
-  readonly others: readonly OtherPartition[] | undefined;
+  readonly others: readonly OtherPartition[];
   /** The records from this offset on are newer than all in `others`. */
   readonly newerFrom: number | undefined;
 
-  private constructor(address: KeyAddress, found: Place) {
+  private constructor(address: KeyAddress, found: Place, others: readonly OtherPartition[]) {
     this.#address = address;
     this.topic = address.topic;
     this.topicId = found.topic_id;
     this.index = found.partition;
     this.start = found.log_start_offset;
     this.end = found.high_watermark;
-    this.others = found.other_partitions;
+    this.others = others;
     this.newerFrom = found.newest_from;
   }
 
@@ -89,7 +88,11 @@ export class KeyPartition<T> {
   static async locate<T>(address: KeyAddress, signal: AbortSignal | undefined): Promise<KeyPartition<T>> {
     const path = keyPath(address, { at: 'latest' });
     const request = { method: 'GET', path, expectedField: 'topic_id', signal } as const;
-    return new KeyPartition(address, await address.transport.send<ApiPage>(request));
+    const found = await address.transport.send<ApiPage>(request);
+    if (!found.other_partitions)
+      throw olderServer('the response lacks other_partitions', { code: 'feature_level_too_low' });
+
+    return new KeyPartition(address, found, found.other_partitions);
   }
 
   /** The same key in another partition, whose offsets are unknown. Its values can have any format. */
@@ -102,6 +105,7 @@ export class KeyPartition<T> {
         log_start_offset: 0,
         high_watermark: 0,
       },
+      [],
     );
   }
 

@@ -1,14 +1,8 @@
 import { warnOfDifferences } from '../config.js';
-import { CarnaxError, tooOld } from '../error.js';
+import { CarnaxError } from '../error.js';
 import { checkNames } from '../options.js';
 import { Topic } from '../topic.js';
 import type { Transport } from '../transport.js';
-import { sleep } from '../wait.js';
-import { sendToNewRoute } from './jobs.js';
-
-const WRITES_MAX = 10;
-/** Time for the write of another instance that has read the queue before this one wrote it. */
-const CHECK_MS = 250;
 
 type Config = Readonly<Record<string, string | number>>;
 
@@ -61,11 +55,9 @@ export async function declareQueue(
   if (existing && hasTopics && !('dead_letters_stopped' in existing)) return;
   try {
     const body = JSON.stringify({ topics, start, config });
-    await sendToNewRoute(transport, { method: 'POST', path: `${path}/declare`, body }, 'declare');
+    await transport.send({ method: 'POST', path: `${path}/declare`, body });
   } catch (error) {
-    if (hasTopics && error instanceof CarnaxError && error.code === 'forbidden') return;
-    if (!(error instanceof CarnaxError && error.code === 'feature_level_too_low')) throw error;
-    await declareByReplacing(transport, path, { topics, start, config });
+    if (!(hasTopics && error instanceof CarnaxError && error.code === 'forbidden')) throw error;
   }
 }
 
@@ -80,12 +72,7 @@ export async function alterQueue(transport: Transport, path: string, options: Al
   }
 
   const query = discardDead ? '?discard_dead=true' : '';
-  try {
-    await transport.send({ method: 'PATCH', path: `${path}${query}`, body: JSON.stringify({ config }) });
-  } catch (error) {
-    const isOld = error instanceof CarnaxError && ['route_not_found', 'method_not_allowed'].includes(error.code);
-    throw isOld ? tooOld('`alter`', error, '0.7') : error;
-  }
+  await transport.send({ method: 'PATCH', path: `${path}${query}`, body: JSON.stringify({ config }) });
 }
 
 /** A description has all settings that the server knows. */
@@ -98,30 +85,6 @@ function checkConfig(name: string, declared: Config, actual: Config): void {
   }
 
   warnOfDifferences(`queue ${name}`, declared, actual, '`alter`');
-}
-
-/** Before version 0.5, the API can only replace a whole queue. So this reads it, writes it with the missing topics, and checks the result. */
-async function declareByReplacing(transport: Transport, path: string, options: QueueOptions): Promise<void> {
-  const { topics, start, config } = options;
-  let failure: CarnaxError | undefined;
-  for (let writes = 1; ; writes++) {
-    const queue = (await find(transport, path)) ?? { topics: [], config };
-    if (topics.every(topic => queue.topics.includes(topic))) return;
-    if (writes > WRITES_MAX) {
-      const text = `queue replaced by another client during ${WRITES_MAX} attempts to add topics`;
-      throw failure ?? new CarnaxError(text, { code: 'conflict', retryable: true, sideEffects: 'possible' });
-    }
-    failure = undefined;
-    const body = JSON.stringify({ topics: [...new Set([...queue.topics, ...topics])], start, config: queue.config });
-    try {
-      // A retry needs a new read: the same body could undo what others have changed meanwhile.
-      await transport.send({ method: 'PUT', path, body, retry: false });
-    } catch (error) {
-      if (!(error instanceof CarnaxError && error.retryable)) throw error;
-      failure = error;
-    }
-    await sleep(CHECK_MS * writes * (1 + Math.random()));
-  }
 }
 
 async function find(transport: Transport, path: string): Promise<QueueOptions | undefined> {

@@ -130,20 +130,16 @@ function deliveryTime({ delayMs, deliverAt }: EnqueueOptions): number | Date | u
 async function defaultTopic(transport: Transport, queue: string, signal: AbortSignal | undefined): Promise<string> {
   const known = TOPICS.get(transport) ?? new Map<string, { topic: string; until: number }>();
   TOPICS.set(transport, known);
-  const former = known.get(queue);
-  if (former && performance.now() < former.until) return former.topic;
-  const { topics, default_topic } = await transport.send<{ topics: string[]; default_topic?: string }>({
+  const cached = known.get(queue);
+  if (cached && performance.now() < cached.until) return cached.topic;
+  const { topics, default_topic: topic } = await transport.send<{ topics: string[]; default_topic?: string }>({
     method: 'GET',
     path: `/queues/${encodeURIComponent(queue)}`,
     expectedField: 'topics',
     signal,
   });
-  // Below feature level 15, a cluster names no default, and does not check the queue of an append.
-  const topic =
-    default_topic ??
-    topics.find(name => name === queue || topics.length === 1) ??
-    topics.find(name => name === former?.topic);
   if (topic === undefined) throw new TypeError(`queue ${queue} has ${topics.length} topics: choose one with topic`);
-  known.set(queue, { topic, until: default_topic === undefined ? 0 : performance.now() + TOPIC_CACHE_MS });
+
+  known.set(queue, { topic, until: performance.now() + TOPIC_CACHE_MS });
   return topic;
 }

@@ -1,6 +1,6 @@
 // Single jobs, by their ids and once keys.
-import { CarnaxError, tooOld, withSideEffects } from '../error.js';
-import type { ApiRequest, Transport } from '../transport.js';
+import { CarnaxError, withSideEffects } from '../error.js';
+import type { Transport } from '../transport.js';
 
 const REQUEST_IDS_MAX = 1_000;
 
@@ -45,7 +45,6 @@ export interface JobStatus {
 
 function idOf(job: JobOrId): string {
   const id: unknown = typeof job === 'object' ? job.id : job;
-  if (id === undefined && typeof job === 'object' && 'offset' in job) throw tooOld('job ids');
   // A URL would resolve the dots.
   if (typeof id !== 'string' || /^\.{0,2}$/.test(id)) throw new TypeError(`invalid job id: ${String(id)}`);
   return id;
@@ -59,7 +58,7 @@ type ApiStatus = Omit<JobStatus, 'dueAt' | 'failedAt'> & { due_at?: number; fail
 
 export async function jobStatus(transport: Transport, path: string, job: JobOrId): Promise<JobStatus> {
   const request = { method: 'GET', path: `${path}/messages/${encodeURIComponent(idOf(job))}?encoding=base64` } as const;
-  return decodeStatus(await sendToNewRoute<ApiStatus>(transport, request, 'job ids'));
+  return decodeStatus(await transport.send<ApiStatus>(request));
 }
 
 export async function findJob(
@@ -75,13 +74,7 @@ export async function findJob(
     path: `${path}/messages?encoding=base64&${query}`,
     expectedField: 'messages',
   } as const;
-  try {
-    return (await transport.send<{ messages: ApiStatus[] }>(request)).messages.map(decodeStatus)[0];
-  } catch (error) {
-    if (!(error instanceof CarnaxError)) throw error;
-    const isOld = error.code === 'route_not_found' || error.message.includes('unknown field `once');
-    throw isOld ? tooOld('finding a job by its once key', error, '0.6') : error;
-  }
+  return (await transport.send<{ messages: ApiStatus[] }>(request)).messages.map(decodeStatus)[0];
 }
 
 function decodeStatus(status: ApiStatus): JobStatus {
@@ -104,7 +97,7 @@ export async function changeJobs(
     const body = JSON.stringify({ ids: ids.slice(first, first + REQUEST_IDS_MAX), ...fields });
     try {
       const request = { method: 'POST', path, body } as const;
-      const { results } = await sendToNewRoute<{ results: { state: JobState }[] }>(transport, request, 'job ids');
+      const { results } = await transport.send<{ results: { state: JobState }[] }>(request);
       states.push(...results.map(({ state }) => state));
     } catch (error) {
       throw first > 0 && error instanceof CarnaxError ? withSideEffects(error, 'possible') : error;
@@ -113,12 +106,4 @@ export async function changeJobs(
 
   let next = 0;
   return jobs.map(job => (job === undefined ? undefined : states[next++]));
-}
-
-export async function sendToNewRoute<R>(transport: Transport, request: ApiRequest, feature: string): Promise<R> {
-  try {
-    return await transport.send<R>(request);
-  } catch (error) {
-    throw error instanceof CarnaxError && error.code === 'route_not_found' ? tooOld(feature, error) : error;
-  }
 }

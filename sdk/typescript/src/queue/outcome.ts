@@ -19,16 +19,6 @@ export function settlementOf(outcomes: readonly Outcome[]): Settlement {
   };
 }
 
-/** The nearest settlement that a server of version 0.3 accepts. */
-export function forVersion03({ release = [], reject = [], postpone = [], ...others }: Settlement): Settlement {
-  const delayed = release.map(({ receipt, delayMs, defaultDelayMs }) => ({
-    receipt,
-    delayMs: delayMs ?? defaultDelayMs,
-  }));
-  const receipts = reject.map(entry => (typeof entry === 'string' ? entry : entry.receipt));
-  return { ...others, release: [...delayed, ...postpone], reject: receipts };
-}
-
 /**
  * The first four delays add up to ten minutes. Each is up to a quarter longer at random, so that messages that failed
  * together do not return together.

@@ -3,8 +3,8 @@ import type { Transport } from '../transport.js';
 
 /** A leased record. */
 export interface Message<T> extends StoredRecord<T> {
-  /** The job id, as its append has returned it. Servers before version 0.5 send none. */
-  id?: string | undefined;
+  /** The job id, as its append has returned it. */
+  id: string;
   topic: string;
   /** Names the message and its lease. */
   receipt: string;
@@ -114,7 +114,6 @@ export class QueueRequests<T> {
       reject: reject?.map(entry =>
         typeof entry === 'string' ? entry : entry.error ? encodeEntry(entry) : entry.receipt,
       ),
-      // Earlier servers refuse the field.
       postpone: postpone?.length ? postpone.map(encodeEntry) : undefined,
       lease_ms: leaseMs,
     };

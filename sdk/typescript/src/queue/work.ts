@@ -404,8 +404,7 @@ class Worker<T> {
 
   async #settleAll(): Promise<void> {
     const [{ leaseMs }, { signal }] = [this.#settings, this.#lastSettlement];
-    const report = this.#report.bind(this);
-    const settler = { requests: this.#requests, leaseMs, attemptMs: this.#attemptMs, signal, report };
+    const settler = { requests: this.#requests, leaseMs, attemptMs: this.#attemptMs, signal };
     while (this.#isReceiving || this.#running.size > 0 || this.#outcomes.length > 0) {
       const renew = this.#isRenewalDue
         ? [...this.#running].flatMap(([receipt, { isLost }]) => (isLost ? [] : { receipt, kind: 'renew' as const }))

@@ -7,7 +7,7 @@ export interface StreamCursor {
   offset: number;
   /** The number of the next chunk. */
   chunk: number;
-  /** The {@link streamTag}. Cursors of version 0.2 have none. */
+  /** The {@link streamTag}. A cursor that an application has stored may have none. */
   tag: string | undefined;
 }
 
