@@ -1,21 +1,20 @@
 #!/usr/bin/env bash
-# Programs that were written for a release still compile and run. They come from the history, and use the libraries of `.ci/run build`:
+# Programs that follow the manual of the last release still compile and run. They come from the history, and use the libraries of `.ci/run build`:
 #
-# - The examples of the Rust SDK and of the TypeScript client run against `carnax dev`.
-# - So do the example of the Python README and the tutorial of the job queue.
-# - The tests of the SDK and of the formats, and the examples of the TypeScript README, only compile. The Python worker is only type-checked.
+# - Its examples, and all Rust, TypeScript and Python blocks of its user manual and READMEs, compile or are type-checked.
+# - Those that are whole programs and need only Carnax run against `carnax dev`.
 #
-# `testing/released/programs.sh [COMMIT...]` checks all releases by default. Needs .ci/install.sh and the build of .ci/typescript.sh.
+# `testing/released/programs.sh [COMMIT]`. Needs .ci/install.sh and the build of .ci/typescript.sh.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 
-CRATES=(anyhow bytes carnax carnax_core carnax_test_certificates carnax_test_support futures http http_body_util hyper hyper_util proptest rmp_serde
-  rustls serde serde_json tokio tokio_rustls tokio_util crc32c flate2 kafka_protocol lz4_flex snap zstd)
+CRATES=(anyhow bytes carnax futures lambda_runtime serde serde_json tokio tokio_util tracing tracing_subscriber)
+REMINDERS=$'scheduled once: true\ncancelled in time: true\nreminding bob\ncancelled\ndone'
 
 # Cargo would build the dependencies again for another workspace.
 compile() {
-  CARGO_MANIFEST_DIR=. rustc --edition 2024 --cap-lints allow "${libraries[@]}" --out-dir "$scratch" "$@"
+  rustc --edition 2024 --cap-lints allow "${libraries[@]}" --out-dir "$scratch" "$@"
 }
 
 # eventually EXPECTED COMMAND...: waits until the command prints this.
@@ -31,18 +30,31 @@ counted() {
   ./consume counts "$CARNAX_ENDPOINT" | sed 's/.*"count":\([0-9]*\).*/\1/' | awk '{ sum += $1 } END { print sum }'
 }
 
+# greets COMMAND...: runs the first program of the tutorial, a worker.
+greets() {
+  local worker
+  touch "$scratch/greeting"
+  "$@" >"$scratch/greeting" &
+  worker=$!
+  eventually "hello ada" cat "$scratch/greeting"
+  kill "$worker"
+  wait "$worker"
+  rm "$scratch/greeting"
+}
+
 check_rust() {
   local source counter
-  for source in "$scratch"/sdk/examples/*.rs; do
+  for source in "$scratch"/sdk/examples/*/src/main.rs "$scratch"/blocks/*.rs; do
+    compile --crate-type lib --emit metadata "$source"
+  done
+  for source in "$scratch"/sdk/examples/*.rs "$scratch"/blocks/{sdk_readme,docs_tutorials_job_queue}_1.rs; do
     compile "$source"
   done
-  # Version 0.2 added fields to structs of version 0.1.
-  if [[ $release != "${RELEASES[0]}" ]]; then
-    for source in "$scratch"/{sdk,core,crates/core}/tests/*/main.rs; do
-      [[ ! -f $source ]] || compile --test --emit metadata "$source"
-    done
-  fi
+
   cd "$scratch"
+  ./sdk_readme_1 | diff <(echo 1 hat) -
+  ./reminders | diff <(echo "$REMINDERS") -
+  greets ./docs_tutorials_job_queue_1
   seq 100 | ./produce numbers "$CARNAX_ENDPOINT"
   ./consume numbers "$CARNAX_ENDPOINT" | diff <(seq 100) -
   touch tail.out group.out
@@ -59,56 +71,58 @@ check_rust() {
   eventually 100 counted
   kill "$counter"
   wait "$counter"
-  jobs -p | grep --invert-match --line-regexp "$dev" | xargs sh -c 'kill "$@"' sh
 }
 
 check_typescript() {
-  local client=$1
+  local client=$PWD/sdk/typescript source
   cd "$scratch/sdk/typescript"
-  node test/readme.js
   rm -r src test bench
-  # Under its former name, the package would import itself.
+  mkdir readme node_modules
+  cp "$scratch"/blocks/*.ts readme
+  for source in "$scratch"/blocks/*.js; do
+    if grep --quiet "from 'carnax'" "$source"; then
+      cp "$source" "readme/$(basename "$source" .js).ts"
+    else
+      node --check "$source"
+    fi
+  done
+  # With its name, the package would import itself.
   echo '{ "type": "module" }' >package.json
-  mkdir node_modules
   ln --symbolic "$client" node_modules/carnax
   ln --symbolic "$client/node_modules/@types" node_modules/
   "$client/node_modules/.bin/tsc" --skipLibCheck
+
   node dist/examples/event-log.js | grep --count ' 1041 hat$' | diff <(echo 1) -
   node dist/examples/cron.js | tail --lines 1 | diff <(echo 1 orders processed) -
   node dist/examples/cron.js | diff <(echo 0 orders processed) -
+  node dist/examples/reminders.js | diff <(echo "$REMINDERS") -
+  greets node dist/readme/docs_tutorials_job_queue_1.js
 }
 
 # The package of the current tree is installed among the tools.
 check_python() {
-  local root=$1
-  cd "$scratch"
-  # shellcheck disable=SC2016 # The backticks are those of Markdown.
-  sed -n '/^```python$/,/^```$/{/^```/!p}' sdk/python/README.md >readme.py
-  mypy --config-file "$root/.ci/mypy.ini" --cache-dir /dev/null readme.py testing/sdks/driver.py
-  # The TypeScript examples have used the same name.
-  "$programs/carnax" topic delete orders </dev/null
-  python3 readme.py | diff <(echo 1041 hat) -
-  # Versions up to 0.5 print the plural after a count of 1.
-  sed -E 's/\b1 (dead letter|record)s\b/1 \1/' "$(find docs -name job-queue.md)" >tutorial.md
-  python3 "$root/testing/tutorials/main.py" "$programs" tutorial.md
-}
-
-check_release() {
   local root=$PWD
-  start_dev
-  extract "$release" "$scratch"
-  check_rust
-  echo "The Rust programs of $release work."
-  [[ -d sdk/typescript ]] || return 0
-  has node || { left_out "the TypeScript programs of $release (there is no Node.js)"; return; }
-  check_typescript "$root/sdk/typescript"
-  echo "The TypeScript programs of $release work."
-  [[ -d $scratch/sdk/python ]] || return 0
-  has mypy || { left_out "the Python programs of $release (there is no mypy)"; return; }
-  check_python "$root"
-  echo "The Python programs of $release work."
+  cd "$scratch"
+  # The blocks have no annotations, and those of other libraries are not under test.
+  MYPYPATH=$root/sdk/python/src mypy --config-file '' --cache-dir /dev/null --no-site-packages --ignore-missing-imports --check-untyped-defs \
+    --disable-error-code var-annotated blocks/*.py sdk/python/examples/*.py
+
+  python3 blocks/sdk_python_readme_1.py | diff <(echo 1041 hat) -
+  python3 blocks/docs_log_python_1.py
+  python3 "$root/testing/tutorials/main.py" "$programs" docs/tutorials/job-queue.md docs/log/{one-key,python-streams}.md docs/queues/{fastapi,outbox}.md
 }
 
+# check LANGUAGE: each has its own cluster, because their programs use the same names.
+check() (
+  start_dev
+  extract "$release" "$scratch" README.md docs sdk
+  python3 testing/released/manual.py "$scratch"
+  "check_${1,,}"
+  echo "The $1 programs of $release work."
+)
+
+release=${1:-${RELEASES[-1]}}
+has_history "$release" || { offline "the programs of $release (this clone lacks the commit: git fetch --unshallow)"; exit; }
 [[ -n ${CARNAX_BIN_DIR:-} ]] || build_programs test
 [[ -f $programs/libraries.txt ]] || { echo "missing list of libraries: $programs/libraries.txt; run .ci/run build" >&2; exit 1; }
 libraries=("$programs"/build/*/*/out)
@@ -117,11 +131,7 @@ while read -r library; do
   [[ $library =~ /lib([a-z0-9_]+)[^/]*$ && " ${CRATES[*]} " == *" ${BASH_REMATCH[1]} "* ]] || continue
   libraries+=(--extern "${BASH_REMATCH[1]}=$library")
 done <"$programs/libraries.txt"
-(($#)) || set -- "${RELEASES[@]}"
-for release; do
-  if has_history "$release"; then
-    (check_release)
-  else
-    offline "the programs of $release (this clone lacks the commit: git fetch --unshallow)"
-  fi
-done
+
+check Rust
+if has node; then check TypeScript; else left_out "the TypeScript programs of $release (there is no Node.js)"; fi
+if has mypy curl; then check Python; else left_out "the Python programs of $release (there is no mypy or curl)"; fi
