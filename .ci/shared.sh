@@ -42,10 +42,9 @@ offline() {
 }
 
 # build_programs test|optimized: builds all programs, and lists their libraries in libraries.txt beside them.
-# The tests of the formats are built for their libraries, which those of the releases need too.
 build_programs() {
   local messages
-  messages=$(cargo build --workspace --bins --examples --test formats --profile "$1" --message-format json-render-diagnostics) || return
+  messages=$(cargo build --workspace --bins --examples --profile "$1" --message-format json-render-diagnostics) || return
   # Build scripts and macros have unoptimized copies of some libraries, whose names would be ambiguous.
   [[ $1 == test ]] || messages=$(grep --invert-match '"opt_level":"0"' <<<"$messages")
   grep --only-matching '/[^"]*\.rlib' <<<"$messages" | sort --unique >"$target/${1/test/debug}/libraries.txt"

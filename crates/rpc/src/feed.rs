@@ -141,10 +141,13 @@ impl FeedNotice {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use carnax_core::offset::Offset;
 
     fn subject(topic: u8, partition: Option<u32>) -> WatchedSubject {
         WatchedSubject { topic: TopicId::from_bytes([topic; 16]), partition: partition.map(PartitionIndex) }
+    }
+
+    fn change(add: Vec<WatchedSubject>, remove: Vec<WatchedSubject>) -> WatchPartitions {
+        WatchPartitions { add, remove, ..WatchPartitions::default() }
     }
 
     fn reported(watched: &WatchedSubjects) -> Vec<(u8, u32)> {
@@ -161,18 +164,18 @@ mod tests {
     fn a_feed_reports_watched_partitions_and_all_commits_beyond_its_limit() {
         let mut watched = WatchedSubjects::default();
         assert!(reported(&watched).is_empty());
-        watched.change(&WatchPartitions { add: vec![subject(1, Some(1)), subject(2, None)], remove: vec![] });
+        watched.change(&change(vec![subject(1, Some(1)), subject(2, None)], vec![]));
         assert_eq!(reported(&watched), [(1, 1), (2, 0), (2, 1)]);
         let both = vec![subject(2, None)];
-        watched.change(&WatchPartitions { add: both.clone(), remove: both });
+        watched.change(&change(both.clone(), both));
         assert_eq!(reported(&watched), [(1, 1), (2, 0), (2, 1)], "removals come first");
-        watched.change(&WatchPartitions { add: vec![], remove: vec![subject(2, None), subject(2, Some(0))] });
+        watched.change(&change(vec![], vec![subject(2, None), subject(2, Some(0))]));
         assert_eq!(reported(&watched), [(1, 1)]);
 
         let many = (0..).take(limits::WATCHED_SUBJECTS_MAX).map(|partition| subject(3, Some(partition)));
-        watched.change(&WatchPartitions { add: many.collect(), remove: vec![subject(1, Some(1))] });
+        watched.change(&change(many.collect(), vec![subject(1, Some(1))]));
         assert!(reported(&watched).is_empty());
-        watched.change(&WatchPartitions { add: vec![subject(1, Some(1))], remove: vec![] });
+        watched.change(&change(vec![subject(1, Some(1))], vec![]));
         assert_eq!(reported(&watched), [(1, 0), (1, 1), (2, 0), (2, 1)]);
     }
 }

@@ -7,8 +7,8 @@
 
 use carnax_core::limits;
 use carnax_core::problem::Reason;
-use carnax_core::topic::{InvalidConfig, TIMESTAMP_AFTER_MAX};
-use carnax_rpc::{ClusterSettings, InvalidSetting, TopicConfig};
+use carnax_core::topic::TIMESTAMP_AFTER_MAX;
+use carnax_rpc::{ClusterSettings, InvalidConfig, InvalidSetting, TopicConfig};
 
 use crate::page;
 use crate::quantity::{in_larger_unit, with_commas};

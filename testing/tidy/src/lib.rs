@@ -17,6 +17,8 @@ mod ignored;
 #[cfg(test)]
 mod imports;
 #[cfg(test)]
+mod levels;
+#[cfg(test)]
 mod limits;
 #[cfg(test)]
 mod manifest;

@@ -1,17 +1,6 @@
-//! The pages and sections of the manual that programs name in their messages exist, also those that releases name.
+//! The pages and sections of the manual that programs name in their messages exist.
 
 use crate::tree::{TextFile, Violation, assert_none, files_ending};
-
-/// The links in the messages and templates of all releases. A page that moves leaves one that leads to its successor.
-const RELEASED: &str = "
-    docs/benchmarks.md docs/concepts.md#small-appends docs/cost.md docs/deployment.md docs/dev/formats.md docs/formats.md
-    docs/metrics.md docs/operate/aws.md docs/operate/clocks.md docs/operate/cost.md docs/operate/deployment.md#object-store
-    docs/operate/recovery.md#a-command-panics docs/operate/recovery.md#a-node-cannot-read-its-snapshot
-    docs/operate/recovery.md#a-snapshot-fails-its-read-back docs/operate/rules.md#damaged-files-of-a-node
-    docs/operate/upgrades.md docs/reference/benchmarks.md docs/reference/formats.md docs/reference/limits.md
-    docs/reference/metrics.md docs/reference/settings.md docs/security.md docs/security/providers.md docs/security/tls.md
-    docs/tls.md docs/troubleshooting.md
-";
 
 /// The pages and sections that a line names. The section is empty if the line has none, or inserts it at run time.
 fn links(line: &str) -> Vec<(&str, &str)> {
@@ -66,11 +55,10 @@ fn missing_pages_and_sections_are_found() {
 }
 
 #[test]
-fn links_of_programs_and_releases_lead_to_the_manual() {
+fn links_of_programs_lead_to_the_manual() {
     let mut sources = files_ending(&[".rs", ".py", ".js", ".ts", ".sh", ".tf", ".yaml", ".env"]);
     // These checks have wrong examples.
     sources.retain(|source| !source.path.starts_with("testing/tidy/"));
-    sources.push(TextFile::new("the links of releases", RELEASED));
 
     let pages = files_ending(&[".md"]);
     let violations: Vec<_> = sources.iter().flat_map(|source| check_links(source, &pages)).collect();

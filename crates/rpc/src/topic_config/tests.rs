@@ -1,5 +1,6 @@
 use super::*;
 use crate::KafkaValue;
+use values::Ratio;
 
 #[test]
 fn entries_round_trip_and_invalid_ones_are_rejected() {
