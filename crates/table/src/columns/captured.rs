@@ -65,7 +65,7 @@ impl Columns {
 
     /// Returns these columns [without guesses](Self::without_guesses), with those for `fields`, and with `_source` if that is wanted.
     pub(crate) fn for_changes(mut self, fields: &[Field], has_source: bool) -> Self {
-        let mut evolution = Evolution::new(&self.values, self.last_id(), false);
+        let mut evolution = Evolution::new(&self.values, self.last_id());
         for field in fields.iter().filter(|field| field.name.len() <= COLUMN_NAME_BYTES_MAX) {
             evolution.require(&mut self.values, field, 0);
         }

@@ -61,7 +61,7 @@ impl Columns {
     pub(crate) fn add(&mut self, field: &Field) {
         if self.of_field(&field.name).is_none() {
             let field = Field::new(field.name.clone(), field.kind.clone());
-            Evolution::new(&self.values, self.last_id(), false).require(&mut self.values, &field, 0);
+            Evolution::new(&self.values, self.last_id()).require(&mut self.values, &field, 0);
         }
     }
 

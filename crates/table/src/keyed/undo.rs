@@ -4,7 +4,7 @@
 //! Design: `docs/dev/design/change-data-capture.md`.
 
 use carnax_core::id::Incarnation;
-use carnax_core::metadata::TableVersion;
+use carnax_core::object_key::TableVersion;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::{Problem, Reason};
-use carnax_core::topic::TableReads;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::health::requests::intended_wait;
 use carnax_frontend_base::metadata_client::CommandError;
-use carnax_rpc::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
+use carnax_rpc::{TableReads, TableVersion, TopicRef, TrimPartition, TrimmedPartition};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 

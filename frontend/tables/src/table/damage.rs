@@ -105,7 +105,7 @@ pub(super) fn stopped_at(plan: &Plan, Damage { partition, problem, .. }: Damage)
         ),
     };
     let detail = format!("export of {topic}/{partition} stopped: {}; {remedy}", problem.detail);
-    Problem { code: ErrorCode::DamagedBatch, detail, ..problem }
+    problem.with_code(ErrorCode::DamagedBatch).with_detail(detail)
 }
 
 /// Checks that change data capture has missed no events, after which rows would be wrong.

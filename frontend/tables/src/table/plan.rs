@@ -8,9 +8,9 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::{TableConfig, TableMode, TopicName};
+use carnax_core::topic::{TableMode, TopicName};
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
-use carnax_rpc::{
+use carnax_rpc::{TableConfig, 
     ListTables, PlanTable, TablePage, TablePartition, TablePartitioning, TablePlan, TableVersion,
     TopicConfig, TopicRef,
 };
@@ -51,7 +51,7 @@ impl Tables {
             // Sent like a command, because only the leader answers.
             let answer = match self.client.idempotent_command(request).await {
                 Err(CommandError::Unknown(problem)) => {
-                    return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
+                    return Err(problem.with_code(ErrorCode::NoQuorum));
                 }
                 answer => answer.map_err(|error| explain(error.into_problem(), &name))?,
             };
