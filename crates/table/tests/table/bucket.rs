@@ -120,7 +120,7 @@ impl Bucket {
         assert_eq!(table, self.table);
         let manifests =
             listed_manifests(&self.files[&table.manifest_list().expect("a snapshot")]).expect("a list");
-        assert_eq!(manifests, table.manifests());
+        assert_eq!(manifests, table.used_manifests());
         let files: Vec<_> =
             manifests.iter().flat_map(|path| data_files(&self.files[path]).expect("a manifest")).collect();
         assert_eq!(files.len() as u64, table.totals().files);
