@@ -18,6 +18,9 @@ use crate::tasks::backup::BackupSettings;
 /// The environment variable for the token of the first administrator.
 pub const ADMIN_TOKEN_VARIABLE: &str = "CARNAX_ADMIN_TOKEN";
 
+/// Time to notice a fault of a new version and go back, and for a function that runs daily to show its version.
+const UPGRADE_WAIT: Duration = Duration::from_hours(24);
+
 /// The settings of `carnax-metadata-node`.
 #[derive(Debug, Clone, Args)]
 pub struct Settings {
@@ -77,9 +80,9 @@ pub struct Settings {
     #[arg(skip = memory_limit::of_process())]
     pub memory_bytes: Option<u64>,
 
-    /// Behave like a build that supports feature levels up to this one, to test upgrades and a level that is not offered
-    /// yet.
-    #[arg(long, env = "CARNAX_FEATURE_LEVEL_MAX", value_name = "N", hide = true)]
+    /// Hold the cluster at this feature level, so that the previous version can still run it. One node with this option is
+    /// enough. Without it, the level rises a day after all servers were upgraded.
+    #[arg(long, env = "CARNAX_FEATURE_LEVEL_MAX", value_name = "LEVEL", value_parser = parse_level_max)]
     pub feature_level_max: Option<u32>,
 
     /// Skip these log entries if they panic. Use it only when a node stops with this advice, and then on all nodes.
@@ -109,6 +112,10 @@ pub struct Settings {
     /// The minimum election timeout; the maximum is twice as long.
     #[arg(skip = Duration::from_millis(1_000))]
     pub election: Duration,
+
+    /// For how long all servers must have been new before the leader raises the feature level.
+    #[arg(skip = UPGRADE_WAIT)]
+    pub upgrade_wait: Duration,
 
     /// The size of the Raft log.
     #[arg(skip)]
@@ -177,6 +184,7 @@ impl Settings {
             tls: ClusterTlsSettings::default(),
             heartbeat: Duration::from_millis(200),
             election: Duration::from_secs(1),
+            upgrade_wait: UPGRADE_WAIT,
             log: LogLength::default(),
         }
     }
@@ -217,6 +225,18 @@ impl Settings {
     }
 }
 
+fn parse_level_max(text: &str) -> Result<u32, String> {
+    let level = text.parse::<u32>().map_err(|error| error.to_string())?;
+    let floor = FeatureLevel::FLOOR;
+    if FeatureLevel(level) < floor {
+        return Err(format!(
+            "this version serves feature levels from {floor} on, and raises older data to that level: use {floor}, or \
+             remove the option"
+        ));
+    }
+    Ok(level)
+}
+
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -233,6 +253,20 @@ mod tests {
         let line = ["program", "--dir", "d", "--object-store", "memory://x"];
         let settings = Program::try_parse_from(line).unwrap().settings;
         Settings { admin_token_file: file, ..settings }
+    }
+
+    #[test]
+    fn the_level_can_be_held_at_the_floor_but_not_below() {
+        let held_at = |level: u32| {
+            let option = format!("--feature-level-max={level}");
+            let line = ["program", "--dir", "d", "--object-store", "memory://x", &option];
+            Program::try_parse_from(line).map(|program| program.settings.level_max())
+        };
+
+        assert_eq!(held_at(FeatureLevel::FLOOR.0).unwrap(), FeatureLevel::FLOOR);
+        assert_eq!(held_at(FeatureLevel::CURRENT.0 + 1).unwrap(), FeatureLevel::CURRENT);
+        let refusal = held_at(FeatureLevel::FLOOR.0 - 1).unwrap_err().to_string();
+        assert!(refusal.contains("or remove the option"), "{refusal}");
     }
 
     #[test]

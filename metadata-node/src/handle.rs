@@ -12,6 +12,7 @@ mod classic_groups;
 mod cluster;
 mod commit_feed;
 mod concerns;
+mod floor;
 mod groups;
 mod jobs;
 mod kafka;
@@ -60,6 +61,7 @@ use crate::local::read_activity::ReadActivity;
 use crate::local::shared_quotas::SharedQuotas;
 use crate::local::start_findings::StartFindings;
 use crate::local::table_claims::TableClaims;
+use crate::local::upgrade::UpgradeWait;
 use crate::local::usage::StoreUsage;
 use crate::metrics::Metrics;
 use crate::stamper::Stamper;
@@ -114,6 +116,7 @@ struct Inner {
     /// The topics in the objects that erasures have waited for.
     inspected_objects: Mutex<Arc<ObjectTopics>>,
     old_frontends: Mutex<OldFrontends>,
+    upgrade_wait: Mutex<UpgradeWait>,
     /// Whether this node, as the leader, may still have to create the configured administrator token.
     admin_token_pending: AtomicBool,
 }
@@ -135,8 +138,8 @@ pub(crate) struct HandleParts {
     pub(crate) location: String,
     /// Whether the log is archived in the bucket.
     pub(crate) is_archived: bool,
-    /// The highest feature level that this node supports.
-    pub(crate) level_max: FeatureLevel,
+    /// For how long all servers must have been new before the leader raises the feature level.
+    pub(crate) upgrade_wait: Duration,
     /// Whether an administrator token is configured.
     pub(crate) has_admin_token: bool,
 }
@@ -156,6 +159,7 @@ impl Handle {
     pub(crate) fn new(parts: HandleParts, store: Arc<dyn ObjectStore>) -> Self {
         let store_usage = StoreUsage::new(Arc::clone(&store), &*parts.entropy);
         let admin_token_pending = AtomicBool::new(parts.has_admin_token);
+        let upgrade_wait = Mutex::new(UpgradeWait::new(parts.upgrade_wait));
         Self(Arc::new(Inner {
             parts,
             store,
@@ -183,6 +187,7 @@ impl Handle {
             activity: Mutex::default(),
             inspected_objects: Mutex::default(),
             old_frontends: Mutex::default(),
+            upgrade_wait,
             admin_token_pending,
         }))
     }
@@ -217,7 +222,7 @@ impl Handle {
 
     /// The highest feature level that this node supports.
     pub(crate) fn level_max(&self) -> FeatureLevel {
-        self.0.parts.level_max
+        self.raft().level_max()
     }
 
     pub(crate) fn cluster(&self) -> ClusterId {
@@ -238,6 +243,9 @@ impl Handle {
     /// Dropping the future does not withdraw the command.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, Problem> {
         self.counted(self.disk_space().check())?;
+        if !self.has_floor() {
+            self.counted(Box::pin(self.check_below_floor(&command)).await)?;
+        }
         if needs_time(&command) {
             self.counted(Box::pin(self.check_time()).await)?;
         }
@@ -281,7 +289,7 @@ impl Handle {
         request: C,
         answer: Answer<C>,
     ) -> Result<C::Reply, Problem> {
-        self.counted(answer(&self.latest_state().await?.state, &request))
+        self.counted(answer(&self.state_behind_fence().await?.state, &request))
     }
 
     /// A state that includes everything that was acknowledged before this call.
@@ -293,7 +301,14 @@ impl Handle {
         self.counted(self.check_open(&view.state)).map(|()| view)
     }
 
-    /// A state that includes everything that this cluster has acknowledged before the call, even if it is fenced.
+    /// As [`linearizable`](Self::linearizable), but also if the cluster is fenced.
+    async fn state_behind_fence(&self) -> Result<Arc<StateView>, Problem> {
+        let view = self.latest_state().await?;
+        self.counted(self.check_floor(&view.state)).map(|()| view)
+    }
+
+    /// A state that includes everything that this cluster has acknowledged before the call, even if it is fenced or below the
+    /// floor.
     pub(crate) async fn latest_state(&self) -> Result<Arc<StateView>, Problem> {
         self.linearizable_within(DEADLINE).await
     }
@@ -327,12 +342,12 @@ impl Handle {
         }
     }
 
-    /// Counts a refused call in the metrics. If the start of this node explains the lack of a leader, the refusal says so.
+    /// Counts a refused call in the metrics. If the start or the version of this node explains the lack of a leader, the refusal says so.
     fn counted<T>(&self, mut answer: Result<T, Problem>) -> Result<T, Problem> {
         if let Err(problem) = &mut answer {
             self.metrics().refused.with_label_values(&[problem.code.as_str()]).inc();
             if problem.code == ErrorCode::NoQuorum
-                && let Some(concern) = self.start_concern()
+                && let Some(concern) = self.isolation_concern().or_else(|| self.start_concern())
             {
                 problem.detail = concern.sentence(false, false);
             }

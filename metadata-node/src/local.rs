@@ -17,4 +17,5 @@ pub(crate) mod read_activity;
 pub(crate) mod shared_quotas;
 pub(crate) mod start_findings;
 pub(crate) mod table_claims;
+pub(crate) mod upgrade;
 pub(crate) mod usage;

@@ -34,6 +34,8 @@ carnax_platform::metrics! {
         units_refused: IntCounterVec("carnax_metadata_units_refused_total", ["code"]);
         /// 1 while this node leads.
         leading: IntGauge("carnax_metadata_leading");
+        /// 1 while this node leads a cluster whose feature level is below that of its version.
+        upgrade_unfinished: IntGauge("carnax_metadata_upgrade_unfinished");
         /// The Raft term.
         term: IntGauge("carnax_metadata_term");
         /// Index of the last applied Raft log entry.

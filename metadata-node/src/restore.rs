@@ -39,7 +39,7 @@ use carnax_core::cluster_document::Former;
 use carnax_core::id::{Incarnation, NodeId, TopicPartition};
 use carnax_metadata_state::restore::repair::repair;
 use carnax_metadata_state::restore::{self as state_restore, NewCluster};
-use carnax_metadata_state::{FeatureLevel, State, answer, invariant};
+use carnax_metadata_state::{State, answer, invariant};
 use carnax_object_store::{ObjectStore, ObjectStoreError};
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
@@ -171,9 +171,8 @@ impl<'a> Restore<'a> {
 
     fn begin(&self, loaded: &Loaded) -> Result<Begun, RestoreError> {
         let mut state = loaded.state.clone();
-        if self.options.skip_missing && state.feature_level() < Some(FeatureLevel::SKIP_MISSING) {
-            return Err(RestoreError::CannotSkip);
-        }
+        state_restore::raise_to_floor(&mut state)?;
+
         let new = NewCluster {
             cluster: self.identity.cluster,
             incarnation: self.identity.incarnation,

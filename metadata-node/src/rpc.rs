@@ -6,11 +6,12 @@ mod released;
 
 use carnax_metadata_state::{CommandRequest, RequestVisitor, answer, visit_requests};
 use carnax_platform::rpc::Router;
-use carnax_rpc::{self as rpc, Call, DescribeCluster, WatchCommits, WatchPartitions};
+use carnax_rpc::{self as rpc, Call, DescribeCluster, WatchPartitions};
 use futures::stream::StreamExt;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::{Answer, Handle};
+use crate::local::upgrade::ShareUpgradeWait;
 
 /// Adds calls with one reply, which a method of the handle returns.
 macro_rules! unary {
@@ -68,7 +69,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::FindAppend => find_append,
         rpc::ListKafkaProducers => list_kafka_producers,
         rpc::CreateTopic => create_topic,
-        rpc::UndeleteTopic => undelete_topic,
+        rpc::UndeleteTopic => propose_request,
         rpc::CheckCommand => check_command,
         rpc::OpenAudit => open_audit,
         rpc::PlanFetch => plan_fetch,
@@ -133,6 +134,7 @@ fn cluster(router: Router, handle: &Handle) -> Router {
         rpc::TransferLeadership => transfer_leadership,
         rpc::CheckpointState => checkpoint_state,
         rpc::UpgradeCluster => upgrade_cluster,
+        ShareUpgradeWait => share_upgrade_wait,
     };
     let handle = handle.clone();
     router.unary(move |_: DescribeCluster| std::future::ready(Ok(handle.cluster_status())))
@@ -203,12 +205,6 @@ impl RequestVisitor for Calls<'_> {
 }
 
 fn feeds(router: Router, handle: &Handle, shutdown: &CancellationToken) -> Router {
-    let feeds = handle.clone();
-    let stop = shutdown.clone();
-    let router = router.server_stream(move |_: WatchCommits| {
-        let notices = feeds.watch_commits().take_until(stop.clone().cancelled_owned());
-        std::future::ready(feeds.while_current(notices))
-    });
     let brokers = handle.clone();
     let stop = shutdown.clone();
     let router =

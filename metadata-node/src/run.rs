@@ -14,6 +14,7 @@ use carnax_platform::network::{Listener, Network};
 use carnax_platform::rpc;
 use carnax_platform::tls::{KeyNetwork, TlsError};
 use carnax_sqs::Queues;
+use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +41,7 @@ use crate::tasks::key_keeper::KeyKeeper;
 use crate::tasks::start_check::{self, Attempt, StartCheck};
 use crate::tasks::{
     announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, hand_over, page_in,
-    queue_losses, queue_wakeups, retention, transactions, usage_reporter,
+    queue_losses, queue_wakeups, retention, transactions, upgrade, usage_reporter,
 };
 use crate::tls;
 
@@ -229,7 +230,7 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
         incarnation,
         location: carnax_object_store::location(&settings.object_store),
         is_archived: settings.backup.is_on(),
-        level_max: settings.level_max(),
+        upgrade_wait: settings.upgrade_wait,
         has_admin_token: settings.admin_token.is_some(),
     };
     let handle = Handle::new(parts, Arc::clone(store));
@@ -257,7 +258,7 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
             disk,
             advertised: advertised.to_owned(),
             admin_token: settings.admin_token.clone(),
-            token_checked_at: 0.into(),
+            is_token_checked: false.into(),
             topic_default_durability: settings.topic_default_durability.clone(),
             memory_bytes: settings.memory_bytes,
         },
@@ -350,24 +351,25 @@ async fn serve(
     tasks.spawn(clocks::run(handle.clone(), stop.clone()));
     tasks.spawn(node.duties.run(stop.clone()));
     tasks.spawn(node.address_reporter.run(stop.clone()));
-    tasks.spawn(expire_members::run(handle.clone(), stop.clone()));
-    tasks.spawn(due_jobs::run(
-        handle.clone(),
-        Arc::clone(&node.queues),
-        node.maintenance_queue,
-        stop.clone(),
-    ));
-    tasks.spawn(concerns::run(handle.clone(), Arc::clone(&node.network), stop.clone()));
-    tasks.spawn(usage_reporter::run(handle.clone(), node.network, stop.clone()));
-    tasks.spawn(erasures::run(handle.clone(), Arc::clone(&node.store), stop.clone()));
-    tasks.spawn(retention::run(handle.clone(), stop.clone()));
-    tasks.spawn(transactions::run(handle.clone(), stop.clone()));
-    tasks.spawn(page_in::run(handle.clone(), node.store, stop.clone()));
-    tasks.spawn(node.flush.run(stop.clone()));
-    tasks.spawn(expire_leases::run(handle.clone(), stop.clone()));
-    tasks.spawn(queue_losses::run(handle.clone(), stop.clone()));
-    tasks.spawn(queue_wakeups::run(handle.clone(), Arc::clone(&node.queues), stop.clone()));
-    tasks.spawn(announce::run(handle.clone(), node.queues, stop.clone()));
+    tasks.spawn(upgrade::run(handle.clone(), Arc::clone(&node.network), stop.clone()));
+    let services = [
+        expire_members::run(handle.clone(), stop.clone()).boxed(),
+        due_jobs::run(handle.clone(), Arc::clone(&node.queues), node.maintenance_queue, stop.clone()).boxed(),
+        concerns::run(handle.clone(), Arc::clone(&node.network), stop.clone()).boxed(),
+        usage_reporter::run(handle.clone(), node.network, stop.clone()).boxed(),
+        erasures::run(handle.clone(), Arc::clone(&node.store), stop.clone()).boxed(),
+        retention::run(handle.clone(), stop.clone()).boxed(),
+        transactions::run(handle.clone(), stop.clone()).boxed(),
+        page_in::run(handle.clone(), node.store, stop.clone()).boxed(),
+        node.flush.run(stop.clone()).boxed(),
+        expire_leases::run(handle.clone(), stop.clone()).boxed(),
+        queue_losses::run(handle.clone(), stop.clone()).boxed(),
+        queue_wakeups::run(handle.clone(), Arc::clone(&node.queues), stop.clone()).boxed(),
+        announce::run(handle.clone(), node.queues, stop.clone()).boxed(),
+    ];
+    for service in services {
+        tasks.spawn(from_floor(raft.clone(), service, stop.clone()));
+    }
     let backup = match node.backup {
         Ok(backup) => Some(tasks.spawn(backup.run(stop.clone()))),
         Err(off) => {
@@ -413,6 +415,13 @@ async fn serve(
         raft.shutdown().await;
     }
     result.and(failure.map_or(Ok(()), |reason| Err(RunError::Fatal(reason))))
+}
+
+/// Starts a task when the state has reached the floor, because it knows nothing about older levels.
+async fn from_floor(raft: RaftNode, task: BoxFuture<'static, ()>, stop: CancellationToken) {
+    if stop.run_until_cancelled(raft.reach_floor()).await.is_some() {
+        task.await;
+    }
 }
 
 /// Waits for `work`, and for the writes that are then pending. Both may need the disk, so they get little time once Raft has

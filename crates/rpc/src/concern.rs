@@ -47,6 +47,7 @@ kinds! {
     Standby = "standby",
     Slices = "slices",
     OldFrontend = "old_frontend",
+    Upgrade = "upgrade",
     Fenced = "fenced",
     Clock = "clock",
     ObjectStore = "object_store",
@@ -185,7 +186,7 @@ impl Concern {
     }
 }
 
-/// Returns the concerns of the cluster, from the leader. Nodes up to version 0.4 lack the call.
+/// Returns the concerns of the cluster, from the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListConcerns {}
 
@@ -198,7 +199,7 @@ pub struct ConcernList {
     pub standby: Option<StandbyReport>,
 }
 
-/// Returns what only the called node knows about itself. Nodes up to version 0.4 lack the call.
+/// Returns what only the called node knows about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeNodeHealth {}
 
@@ -206,7 +207,7 @@ pub struct DescribeNodeHealth {}
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealth {
     pub applied: LogIndex,
-    /// The wall clock of the node. `None` up to version 0.5.
+    /// The wall clock of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wall: Option<Timestamp>,
     pub concerns: Vec<Concern>,
@@ -215,7 +216,7 @@ pub struct NodeHealth {
     pub unreached: Vec<NodeId>,
 }
 
-/// Tells the leader for how long a frontend has failed to store its audit records. Nodes up to version 0.4 lack the call.
+/// Tells the leader for how long a frontend has failed to store its audit records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportAuditDelay {
     pub frontend: String,
@@ -254,7 +255,7 @@ impl ClockOffset {
 }
 
 /// Tells the leader that the clock of a frontend is wrong, which counts for
-/// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY). Nodes up to version 0.5 lack the call.
+/// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportClockOffset {
     pub frontend: String,

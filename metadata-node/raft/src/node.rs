@@ -1,6 +1,7 @@
 //! A node of the replicated log.
 
 mod health;
+mod levels;
 mod votes;
 
 use std::collections::BTreeMap;
@@ -98,8 +99,7 @@ impl RaftNode {
         let raft = Box::pin(raft).await.map_err(|error| OpenError::Raft(error.to_string()))?;
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
-        let stamper =
-            Stamper { log_time: components.stamp, view: watches.view.clone(), level_max: settings.level_max };
+        let stamper = Stamper::new(components.stamp, watches.view.clone(), &settings);
         let (proposer, propose) =
             Proposer::new(raft.clone(), stamper, connections.detector.clone(), stop.clone());
         let (reader, read) =

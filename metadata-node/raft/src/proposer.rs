@@ -36,7 +36,7 @@ pub use self::queue::Applied;
 use self::queue::{Caller, Claim, Proposal, estimated_bytes};
 use crate::network::Detector;
 use crate::problems::{not_leader, stopped};
-use crate::settings::StampEntry;
+use crate::settings::{RaftSettings, StampEntry};
 use crate::state_machine::{Raft, StateView};
 use crate::status::has_fresh_quorum;
 use crate::types::{EncodedEntry, Types};
@@ -54,10 +54,11 @@ const ENTRIES_MAX: usize = 6;
 
 /// Determines the stamp of entries.
 pub(crate) struct Stamper {
-    pub(crate) log_time: StampEntry,
-    pub(crate) view: watch::Receiver<Arc<StateView>>,
+    log_time: StampEntry,
+    view: watch::Receiver<Arc<StateView>>,
     /// The level of a new cluster.
-    pub(crate) level_max: FeatureLevel,
+    level_max: FeatureLevel,
+    floor: FeatureLevel,
 }
 
 /// The feature level and the log time of an entry.
@@ -68,11 +69,21 @@ struct Stamp {
 }
 
 impl Stamper {
+    pub(crate) fn new(
+        log_time: StampEntry,
+        view: watch::Receiver<Arc<StateView>>,
+        settings: &RaftSettings,
+    ) -> Self {
+        Self { log_time, view, level_max: settings.level_max, floor: settings.floor() }
+    }
+
     /// Uses the feature level of the cluster according to the applied log. If the level was raised in a later entry,
     /// commands that need the new level are refused.
     fn stamp(&self) -> Stamp {
         let level = self.view.borrow().state.feature_level().unwrap_or(self.level_max);
-        Stamp { level, log_time: (self.log_time)() }
+        // Log time stands still below the floor, so that nothing expires under old rules, or before deletions can be paused.
+        let log_time = if level < self.floor { Timestamp::MIN } else { (self.log_time)() };
+        Stamp { level, log_time }
     }
 }
 
@@ -235,14 +246,13 @@ async fn commit(raft: &Raft, stamp: Stamp, group: Vec<Proposal>) {
     }
 }
 
-/// Gives a command the form that an entry of this level stores. Refuses it if it needs a higher level, because older nodes
+/// Removes the hints that an entry of this level cannot store from a command. Refuses it if it needs a higher level, because older nodes
 /// would stop at the entry.
 ///
 /// This cannot be done before the command is queued: the node may become the leader while the command waits.
 fn fit(proposal: Proposal, level: FeatureLevel) -> Option<Proposal> {
     let (caller, mut command) = proposal.into_parts();
     command.drop_newer_hints(level);
-    let command = command.stored_at(level);
     match check_level(&command, level) {
         Ok(()) => Some(Proposal::from((caller, command))),
         Err(problem) => {

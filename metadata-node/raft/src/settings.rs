@@ -44,7 +44,7 @@ pub struct RaftSettings {
     pub log_entries_kept: u64,
     /// Bytes of log that are kept after a snapshot is written. This limits the number of large entries.
     pub log_bytes_kept: u64,
-    /// The highest feature level that the node supports. Only tests of upgrades use a lower one than the build.
+    /// The highest feature level that the node supports. One below that of the build holds the cluster at that level.
     pub level_max: FeatureLevel,
     /// How long an fsync may take before the node gives up leadership and fails.
     pub fsync_age_max: Duration,
@@ -73,6 +73,12 @@ impl RaftSettings {
             skip_entries: Vec::new(),
             required_entry: Some(LogIndex(0)),
         }
+    }
+
+    /// The lowest feature level at which the node serves, and that its peers must support. It is below that of the build only
+    /// for a node that a test runs as an older release.
+    pub fn floor(&self) -> FeatureLevel {
+        FeatureLevel::FLOOR.min(self.level_max)
     }
 
     /// The maximum size of a log file.

@@ -182,7 +182,7 @@ impl StateMachine {
             }
             EntryPayload::Normal(encoded) => {
                 let entry = Entry::decode_up_to(&encoded.0, self.level_max)
-                    .map_err(|error| invalid_data(format!("cannot apply entry {id}: {error}")))?;
+                    .map_err(|error| invalid_data(format!("cannot apply entry {id}: {}", explain(&error))))?;
                 let Some(decided) = self.decide(index, &entry)? else {
                     // The archive gets an empty entry, so that a restore skips it too.
                     self.apply_one(id, EntryPayload::Blank, batch)?;
@@ -341,9 +341,20 @@ fn check_level(state: &State, level_max: FeatureLevel) -> io::Result<()> {
     match state.feature_level() {
         Some(level) if level > level_max => {
             let error = EntryError::UnknownLevel { level, max: level_max };
-            Err(invalid_data(format!("cannot use snapshot: {error}")))
+            Err(invalid_data(format!("cannot use snapshot: {}", explain(&error))))
         }
         _ => Ok(()),
+    }
+}
+
+/// Names the option if it is the cause, and not the build.
+fn explain(error: &EntryError) -> String {
+    match *error {
+        EntryError::UnknownLevel { level, max } if level <= FeatureLevel::CURRENT => format!(
+            "the cluster needs feature level {level}, and --feature-level-max allows up to {max}: a level is never \
+             lowered; remove the option"
+        ),
+        _ => error.to_string(),
     }
 }
 

@@ -1,12 +1,11 @@
-//! Refuses callers without the server key, and frontends that do not support the feature level of the cluster: they would break
-//! its guarantees.
+//! Refuses callers without the server key, all frontends while the state is below the floor, and frontends that do not support
+//! the feature level of the cluster: they would break its guarantees.
 //!
 //! Design: `docs/dev/design/tls.md`, `docs/dev/design/feature-levels.md`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::object_key::SERVER_KEY;
@@ -16,7 +15,7 @@ use carnax_platform::log_repeated;
 use carnax_platform::network::Peer;
 use carnax_platform::rpc::{self, Incoming};
 use carnax_platform::tls::KeySource;
-use carnax_rpc::{Call, DescribeCluster};
+use carnax_rpc::{Call, Callers, DescribeCluster};
 
 use super::Handle;
 use crate::local::known_key::KnownKey;
@@ -28,7 +27,11 @@ impl Handle {
     /// Decides each call before its request is read.
     pub(crate) fn admit(&self, call: Incoming<'_>) -> Result<(), Problem> {
         self.check_level(call)?;
-        self.check_key(call)
+        self.check_key(call)?;
+        if call.callers == Callers::Frontends {
+            self.counted(self.check_floor(&self.raft().state().state))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn server_key(&self) -> &KnownKey {
@@ -53,46 +56,40 @@ impl Handle {
         self.counted(Err(Problem::new(ErrorCode::Unavailable, detail)))
     }
 
+    /// The code is that of an outage, so that the frontend becomes unready and its clients retry at another one.
     fn check_level(&self, call: Incoming<'_>) -> Result<(), Problem> {
         if call.level >= Some(rpc::LEVEL) {
             return Ok(());
         }
+
         let cluster = self.feature_level();
         let now = self.stamper().own_clocks().monotonic;
-        let level = self.old_frontends().level_of(call, cluster, now);
-        level.map_or(Ok(()), |level| self.check_frontend(level))
-    }
-
-    /// The code is that of an outage, so that the frontend becomes unready and its clients retry at another one.
-    pub(super) fn check_frontend(&self, level: FeatureLevel) -> Result<(), Problem> {
-        let cluster = self.feature_level();
-        if level >= cluster {
+        let Some(level) = self.old_frontends().note(call, now).filter(|level| *level < cluster) else {
             return Ok(());
-        }
-        log_repeated!(warn, %level, %cluster, "refused a frontend below the feature level: upgrade it");
+        };
+
+        log_repeated!(warn, %cluster, caller = ?call.address, "refused a frontend below the feature level: upgrade it");
+        let supported = call.level.map_or_else(
+            || "it names no feature level".to_owned(),
+            |_| format!("it supports feature levels up to {level}"),
+        );
         let detail = format!(
-            "frontend too old: it supports feature levels up to {level}, but the cluster is at level {cluster}; \
-             upgrade the frontend"
+            "frontend too old: {supported}, but the cluster is at level {cluster}; upgrade the frontend"
         );
         self.counted(Err(Problem::new(ErrorCode::Unavailable, detail)))
     }
 
-    /// The machines of the frontends that are connected to this node and do not support a level.
-    pub(super) fn frontends_below(&self, level: FeatureLevel) -> BTreeSet<IpAddr> {
-        self.old_frontends().below(level)
-    }
-
-    /// The time since a node has relayed a call of a frontend that does not support a level.
-    pub(super) fn since_relayed_below(&self, level: FeatureLevel) -> Option<Duration> {
-        let last = self.old_frontends().last_relayed_below(level)?;
-        Some(self.stamper().own_clocks().monotonic.saturating_sub(last))
+    /// The machines of the frontends that are connected to this node and do not support the level of the cluster.
+    pub(super) fn refused_frontends(&self) -> BTreeSet<IpAddr> {
+        let level = self.feature_level();
+        self.old_frontends().connected(FeatureLevel(0)..level)
     }
 
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         self.raft().state().state.feature_level().unwrap_or(FeatureLevel::UNRECORDED)
     }
 
-    fn old_frontends(&self) -> MutexGuard<'_, OldFrontends> {
+    pub(super) fn old_frontends(&self) -> MutexGuard<'_, OldFrontends> {
         self.0.old_frontends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -54,8 +54,6 @@ impl Handle {
         let view = raft.state();
         let status = raft.status();
         let state = answer::status(&view.state);
-        let level = view.state.feature_level();
-        let has_slice_limit = level.is_some_and(|level| level >= FeatureLevel::SLICE_LIMIT);
         let checksums = raft.checksums().into_iter();
         let voters = status.members.iter().filter(|member| member.voter).count();
         let writes_backup = status.leadership.leads && self.0.parts.is_archived;
@@ -74,10 +72,10 @@ impl Handle {
             slices: state.slices,
             segments: state.segments,
             disk_full: self.disk_space().is_full(),
-            feature_level: level.map(|level| level.0),
+            feature_level: view.state.feature_level().map(|level| level.0),
             feature_level_max: Some(self.level_max().0),
             checksums: Some(checksums.map(|(applied, checksum)| state_checksum(applied, checksum)).collect()),
-            slices_max: has_slice_limit.then_some(state.slices_max),
+            slices_max: Some(state.slices_max),
             backup_waiting_seconds: writes_backup.then(|| seconds(&self.metrics().backup.waiting)),
             appends_refused: Some(self.appends_refused()),
         }
@@ -91,11 +89,13 @@ impl Handle {
     pub(crate) fn node_statuses(&self) -> Vec<NodeStatus> {
         let status = self.raft().status();
         let peers = self.raft().peer_clocks();
+        let outdated = self.raft().outdated_peers();
         let level_max = |member: &Member| {
             if member.node == status.node {
                 return Some(self.level_max().0);
             }
-            Some(peers.get(&member.node)?.level_max.0)
+            let accepted = peers.get(&member.node).map(|peer| &peer.level_max);
+            outdated.get(&member.node).or(accepted).map(|level| level.0)
         };
         let disk = |member: &Member| {
             if member.node == status.node { self.raft().disk() } else { peers.get(&member.node)?.disk }
@@ -122,6 +122,10 @@ impl Handle {
             reasons.push(no_leader.to_string());
         }
         reasons.extend(self.start_concern().map(|concern| concern.sentence(true, true)));
+        reasons.extend(self.floor_concern().map(|concern| concern.sentence(true, true)));
+        if self.is_about_to_upgrade() {
+            reasons.push("the feature level is being raised".to_owned());
+        }
         if !state.appends_open {
             let wanted = state.voters_wanted;
             reasons

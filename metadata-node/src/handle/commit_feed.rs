@@ -107,7 +107,7 @@ impl WatchedFeed {
         // The new subjects missed the entries that the feed has passed, so their tails must include these.
         let view = self.handle.raft().state_with(self.commits.applied).await;
         let tails = self.advance_tails(&view.state, &request);
-        request.apply_to(&mut self.watched);
+        self.watched.change(&request);
         Ok(FeedNotice { applied: view.applied, lagged: false, partitions: Vec::new(), tails })
     }
 

@@ -78,7 +78,7 @@ impl Handle {
         let status = self.cluster_status();
         let mut concerns = Concern::of_status(&status, self.overdue_after());
         concerns.extend(self.own_concerns());
-        let refused = self.frontends_below(self.feature_level());
+        let refused = self.refused_frontends();
         concerns.extend(refused.first().map(|first| {
             let others = if refused.len() > 1 {
                 format!(" and {} more machines", refused.len() - 1)
@@ -96,6 +96,8 @@ impl Handle {
                 cluster is lost, add --force, and then restore this one";
             concerns.push(Concern::new(Kind::Fenced, problem.to_owned(), remedy));
         }
+        concerns.extend(self.outdated_node_concerns());
+        concerns.extend(self.upgrade_concern());
         concerns.extend(self.clock_concerns());
         concerns.extend(self.findings().lost_identity.clone());
         let now = self.stamper().own_clocks().monotonic;
@@ -203,6 +205,7 @@ impl Handle {
             .chain(stall)
             .chain(log_cut)
             .chain(self.start_concern())
+            .chain(self.floor_concern())
             .collect()
     }
 }

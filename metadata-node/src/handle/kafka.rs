@@ -1,8 +1,6 @@
 //! The frontends that serve Kafka clients, and those that work.
 
 use carnax_core::problem::Problem;
-use carnax_metadata_state::FeatureLevel;
-use carnax_platform::log_repeated;
 use carnax_rpc::{
     BrokersChanged, ExchangeNotices, FrontendList, FrontendNotices, FrontendReported, ListFrontends,
     ReportFrontend, WatchBrokers,
@@ -31,29 +29,10 @@ impl Drop for BrokerStream {
 
 impl Handle {
     /// Records a frontend and describes the others. Only the leader knows them.
-    ///
-    /// Frontends without a load are older than version 0.3. They would show Kafka clients offsets that transactions can still
-    /// change, so they are not listed in a cluster with transactions.
-    pub(crate) async fn report_frontend(
-        &self,
-        mut report: ReportFrontend,
-    ) -> Result<FrontendReported, Problem> {
+    pub(crate) async fn report_frontend(&self, report: ReportFrontend) -> Result<FrontendReported, Problem> {
         let term = self.counted(self.live_term())?;
-        // The refusal makes a frontend withdraw. Those of version 0.5 take it for the loss of the leader.
+        // The refusal makes a frontend withdraw.
         self.check_open(&self.raft().state().state)?;
-        if let Some(broker) = &mut report.broker
-            && broker.load.is_none()
-            && !broker.leaving
-            && self.raft().state().state.feature_level() >= Some(FeatureLevel::TRANSACTIONS)
-        {
-            let address = &broker.address;
-            log_repeated!(
-                warn,
-                ?address,
-                "frontend is too old for the feature level, not listing it: upgrade it"
-            );
-            broker.leaving = true;
-        }
 
         let requests_fail =
             report.outcomes.as_ref().is_some_and(|outcomes| self.note_outcomes(term, outcomes));
@@ -78,10 +57,6 @@ impl Handle {
         self.while_current(self.0.parts.frontends.changes().map(|()| Ok(BrokersChanged {})).take_until(end))
     }
 
-    pub(crate) fn note_released_frontend(&self) {
-        self.0.parts.frontends.note_released();
-    }
-
     pub(crate) async fn list_frontends(&self, _: ListFrontends) -> Result<FrontendList, Problem> {
         self.counted(self.live_term())?;
         Ok(FrontendList { frontends: self.0.parts.frontends.list() })
@@ -95,6 +70,7 @@ impl Handle {
         self.counted(self.live_term())?;
         let mut notices = self.counted(self.0.parts.frontends.exchange_notices(request.notices))?;
         notices.extend(self.pause_notice());
+        notices.extend(self.upgrade_notice());
         Ok(FrontendNotices { notices })
     }
 

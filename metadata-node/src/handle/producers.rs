@@ -2,10 +2,9 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{FeatureLevel, State, answer};
+use carnax_metadata_state::{State, answer};
 use carnax_rpc::{
     AppendFound, Call, CheckCommand, CommandChecked, FindAppend, KafkaProducerPage, ListKafkaProducers,
-    TopicDescription, UndeleteTopic,
 };
 
 use super::{Answer, DEADLINE, Handle};
@@ -24,14 +23,6 @@ impl Handle {
         request: ListKafkaProducers,
     ) -> Result<KafkaProducerPage, Problem> {
         self.query_full_state(request, answer::list_kafka_producers).await
-    }
-
-    pub(crate) async fn undelete_topic(&self, request: UndeleteTopic) -> Result<TopicDescription, Problem> {
-        let level = self.raft().state().state.feature_level();
-        if level < Some(FeatureLevel::SEQUENCES_FOLLOW_NAMES) {
-            answer::check_undeletion(&self.full_state().await?, &request)?;
-        }
-        self.propose_request(request).await
     }
 
     pub(crate) async fn check_command(&self, request: CheckCommand) -> Result<CommandChecked, Problem> {

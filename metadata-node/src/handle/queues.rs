@@ -135,7 +135,7 @@ impl Handle {
     /// Starts all calls together, so that their commands share a log entry.
     pub(crate) fn serve_workers(
         &self,
-        CombinedCalls { calls, restores_slices }: CombinedCalls,
+        CombinedCalls { calls, .. }: CombinedCalls,
     ) -> Result<BoxStream<'static, Result<<CombinedCalls as StreamCall>::Item, Problem>>, Problem> {
         self.counted(self.check_leadership())?;
         if calls.len() > COMBINED_CALLS_MAX {
@@ -156,7 +156,7 @@ impl Handle {
         };
         let replies: FuturesUnordered<_> = calls.into_iter().enumerate().map(serve).collect();
         let mut repeated = RepeatedSlices::default();
-        let mut shorten = move |reply| if restores_slices { repeated.omit(reply) } else { reply };
+        let mut shorten = move |reply| repeated.omit(reply);
         Ok(replies.map(move |(position, reply)| Ok((position, reply.map(&mut shorten)))).boxed())
     }
 

@@ -35,6 +35,7 @@ impl Handle {
         let metrics = self.metrics();
         let index = |at: Option<LogIndex>| at.map_or(0, |at| at.0);
         metrics.leading.set(i64::from(status.leads_with_quorum()));
+        metrics.upgrade_unfinished.set(i64::from(status.leads_with_quorum() && self.is_level_behind()));
         metrics.term.set(metrics::signed(status.leadership.term));
         metrics.applied.set(metrics::signed(view.applied.0));
         metrics.log_entries.set(metrics::signed(index(status.last_log).saturating_sub(index(status.purged))));

@@ -15,8 +15,9 @@ impl Handle {
         self.0.start_findings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fails if the state is fenced, or lacks the fence that the bucket has requested.
+    /// Fails if the state is below the floor, is fenced, or lacks the fence that the bucket has requested.
     pub(crate) fn check_open(&self, state: &State) -> Result<(), Problem> {
+        self.check_floor(state)?;
         if self.start_findings().is_closing(state.fence()) { Err(fenced()) } else { check_open(state) }
     }
 

@@ -9,7 +9,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_metadata_raft::RaftStatus;
-use carnax_metadata_state::{FeatureLevel, answer, is_time_known};
+use carnax_metadata_state::{answer, is_time_known};
 use carnax_rpc::concern::ClockOffset;
 use tokio::time::Instant;
 
@@ -74,14 +74,13 @@ impl Handle {
         }
 
         let votes = status.members.iter().any(|member| member.voter && member.node == status.node);
-        let needs_pause = view.state.feature_level() >= Some(FeatureLevel::DELETION_PAUSE);
         let pause = DeletionPause::of(&view.state);
         let (from, to) = self.stamper().with(|clock, own| {
             let mut clocks = self.peer_clocks(&status, own);
             clocks.extend(votes.then_some(own.wall));
             let from = clock.stamp(own);
             clock.compare(own, Votes { clocks: &clocks, voters }, |step| {
-                let is_safe = !needs_pause || !is_time_known(from) || pause.covers(from.saturating_add(step));
+                let is_safe = !is_time_known(from) || pause.covers(from.saturating_add(step));
                 // A follower that made a large step would bring it into the log when it is elected.
                 step < DeletionPause::JUMP_MIN || (is_informed && is_safe)
             });

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{FeatureLevel, answer};
+use carnax_metadata_state::answer;
 use carnax_rpc::{FindToken, TokenFound};
 
 use super::Handle;
@@ -13,11 +13,7 @@ impl Handle {
     pub(crate) async fn find_token(&self, request: FindToken) -> Result<TokenFound, Problem> {
         // Read before the state, which then has the token if it is no longer pending.
         let is_admin_pending = self.0.admin_token_pending.load(Ordering::Acquire);
-        let view = self.latest_state().await?;
-        // Lambda functions report nothing, so only this call reveals one from before version 0.4.
-        if !request.checks_acls {
-            self.check_frontend(FeatureLevel::V0_3)?;
-        }
+        let view = self.state_behind_fence().await?;
         // If log time stays behind, an operator must still be able to sign in.
         let _ = Box::pin(self.wait_for_time()).await;
         // The state's log time does not advance without new entries, but tokens expire all the same.

@@ -58,7 +58,7 @@ impl Handle {
     }
 
     pub(crate) async fn open_audit(&self, _: OpenAudit) -> Result<AuditState, Problem> {
-        let view = self.latest_state().await?;
+        let view = self.state_behind_fence().await?;
         let Some(request) = answer::missing_audit_topic(&view.state) else {
             return Ok(answer::audit_state(&view.state));
         };

@@ -25,6 +25,7 @@ use carnax_core::limits;
 use carnax_core::name::WakeupName;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::UnreadableSnapshot;
+use carnax_metadata_state::FeatureLevel;
 use carnax_metadata_state::answer::{Pending, Work};
 use carnax_rpc::concern::{Concern, Kind, NodeHealth, ReportAuditDelay};
 use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
@@ -37,6 +38,7 @@ pub(crate) use self::links::Links;
 pub(crate) use self::requests::RecentRequests;
 pub(crate) use self::watch::Watch;
 pub(crate) use self::wording::overdue;
+use crate::tasks::backup::heartbeat::ReportDocument;
 
 /// A frontend that cannot store its audit records reports this at each attempt.
 const AUDIT_REPORT_EXPIRY: Duration = Duration::from_secs(60);
@@ -52,6 +54,8 @@ pub(crate) struct Findings {
     pub(crate) failing_announcements: BTreeSet<(TopicId, WakeupName)>,
     /// The last report of a follower that this leader has read.
     pub(crate) standby: Option<StandbyReport>,
+    /// The highest feature level that the follower of that report supports, if it has named one.
+    pub(crate) standby_level_max: Option<FeatureLevel>,
     /// Why this node could not read the clock of the object store at its last attempt.
     pub(crate) witness_failure: Option<String>,
     /// That the bucket has no identity, and this node cannot write it again.
@@ -70,6 +74,11 @@ pub(crate) struct SnapshotFailures {
 }
 
 impl Findings {
+    pub(crate) fn note_standby(&mut self, document: Option<ReportDocument>) {
+        self.standby_level_max = document.as_ref().and_then(|document| document.level_max);
+        self.standby = document.map(|document| document.report);
+    }
+
     /// Beyond the limit of frontends, further ones are ignored.
     pub(crate) fn note_audit_delay(
         &mut self,

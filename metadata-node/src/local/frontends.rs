@@ -9,9 +9,7 @@ mod table;
 mod working;
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use carnax_core::limits::ANNOUNCE_INTERVAL;
 use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
 use carnax_rpc::concern::{Concern, Kind};
@@ -29,20 +27,12 @@ pub(crate) struct Frontends {
     table: watch::Sender<FrontendTable>,
     working: Arc<Mutex<WorkingFrontends>>,
     notices: Arc<Mutex<RecentNotices>>,
-    /// When a frontend from before version 0.4 last reported, by the monotonic clock.
-    last_released: Arc<Mutex<Option<Duration>>>,
     clock: Arc<dyn Clock>,
 }
 
 impl Frontends {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self {
-            table: watch::Sender::default(),
-            working: Arc::default(),
-            notices: Arc::default(),
-            last_released: Arc::default(),
-            clock,
-        }
+        Self { table: watch::Sender::default(), working: Arc::default(), notices: Arc::default(), clock }
     }
 
     /// Records a report in a term of this leader.
@@ -99,25 +89,6 @@ impl Frontends {
             problem,
             "end the process if it hangs, or check its machine and its network",
         ))
-    }
-
-    /// The addresses of live frontends from before version 0.3.
-    pub(crate) fn outdated(&self) -> Vec<String> {
-        self.table.borrow().outdated(self.clock.monotonic())
-    }
-
-    pub(crate) fn note_released(&self) {
-        *self.last_released.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.clock.monotonic());
-    }
-
-    /// Whether a frontend from before version 0.4 runs. Waits for its next report, because it may just have stopped.
-    pub(crate) async fn has_released(&self) -> bool {
-        let last = || *self.last_released.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(before) = last() else { return false };
-        while last() == Some(before) && self.clock.monotonic() < before + ANNOUNCE_INTERVAL * 3 / 2 {
-            tokio::time::sleep(ANNOUNCE_INTERVAL / 20).await;
-        }
-        last() != Some(before)
     }
 
     /// Records notices for the operator; returns those of all frontends.

@@ -1,26 +1,25 @@
-//! The open connections of frontends that are older than this node, and what their calls reveal about their versions. Pure: time
-//! is passed as an argument.
-//!
-//! Frontends up to version 0.4 send no feature level. The earlier ones are told apart by the calls with which they report to
-//! the leader every second. Their other calls share the connection.
+//! The frontends that are older than this node, by the feature level in the header of their calls. Pure: time is passed as an
+//! argument.
 //!
 //! Design: `docs/dev/design/feature-levels.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::rpc::Incoming;
-use carnax_rpc::{Call, Callers, DescribeCluster, ReportFrontend, released};
+use carnax_rpc::{Call, Callers, DescribeCluster};
 
-/// The level of version 0.2.
-const V0_2: FeatureLevel = FeatureLevel(11);
+use super::upgrade::OldCall;
 
 #[derive(Debug, Default)]
 pub(crate) struct OldFrontends {
     connections: BTreeMap<SocketAddr, Connection>,
+    /// The time of the last call of each level, with its machine unless a node has relayed it.
+    last_calls: BTreeMap<FeatureLevel, (Duration, Option<IpAddr>)>,
     /// When a node has last relayed a call of each level. Its connection stays open when the frontend has gone.
     relayed: BTreeMap<FeatureLevel, Duration>,
 }
@@ -32,58 +31,56 @@ struct Connection {
     level: FeatureLevel,
 }
 
-impl OldFrontends {
-    /// The highest level that the caller may support; none if it may be a metadata node.
-    pub(crate) fn level_of(
-        &mut self,
-        call: Incoming<'_>,
-        cluster: FeatureLevel,
-        now: Duration,
-    ) -> Option<FeatureLevel> {
-        let Some(address) = call.address else {
-            let level = FeatureLevel(call.level?);
-            self.relayed.insert(level, now);
-            return Some(level);
-        };
-
-        let known = self.connections.get(&**address).filter(|known| known.open.strong_count() > 0);
-        let known = known.map(|known| known.level);
-        if call.callers != Callers::Frontends {
-            // A frontend that is refused shows this answer as the reason why it is not ready.
-            return known.filter(|_| call.name == DescribeCluster::NAME);
-        }
-
-        let level = call.level.map(FeatureLevel).or_else(|| revealed_by(call.name, cluster));
-        let level = level.or(known).unwrap_or(FeatureLevel::V0_4);
-        if known.is_none() {
-            self.connections.retain(|_, other| other.open.strong_count() > 0);
-        }
-        self.connections.insert(**address, Connection { open: Arc::downgrade(address), level });
-        Some(level)
-    }
-
-    /// The machines of the connected frontends that do not support a level.
-    pub(crate) fn below(&self, level: FeatureLevel) -> BTreeSet<IpAddr> {
-        let below =
-            self.connections.iter().filter(|(_, known)| known.level < level && known.open.strong_count() > 0);
-        below.map(|(address, _)| address.ip()).collect()
-    }
-
-    /// When a node has last relayed a call of a frontend that does not support a level.
-    pub(crate) fn last_relayed_below(&self, level: FeatureLevel) -> Option<Duration> {
-        self.relayed.range(..level).map(|(_, at)| *at).max()
+impl Connection {
+    fn is_open(&self) -> bool {
+        self.open.strong_count() > 0
     }
 }
 
-fn revealed_by(call: &str, cluster: FeatureLevel) -> Option<FeatureLevel> {
-    let level = match call {
-        ReportFrontend::NAME => return Some(FeatureLevel::V0_4),
-        released::ReportHealth::NAME | released::ReportLoad::NAME => FeatureLevel::V0_3,
-        released::AnnounceFrontend::NAME | released::PlanFetches::NAME => V0_2,
-        _ => return None,
-    };
-    // A later frontend makes these calls too, while the cluster may have a node that lacks the later ones.
-    (level < cluster).then_some(level)
+impl OldFrontends {
+    /// Records a call of an older program, and returns the highest level that it supports; none if it may be a metadata node.
+    pub(crate) fn note(&mut self, call: Incoming<'_>, now: Duration) -> Option<FeatureLevel> {
+        // A caller without the header is too old for every level.
+        let level = FeatureLevel(call.level.unwrap_or(0));
+        let Some(address) = call.address else {
+            self.relayed.insert(level, now);
+            self.last_calls.insert(level, (now, None));
+            return Some(level);
+        };
+
+        let is_known = self.connections.get(&**address).is_some_and(Connection::is_open);
+        if call.callers != Callers::Frontends {
+            // A frontend that is refused shows this answer as the reason why it is not ready.
+            return (is_known && call.name == DescribeCluster::NAME).then_some(level);
+        }
+
+        if !is_known {
+            self.connections.retain(|_, other| other.is_open());
+            self.connections.insert(**address, Connection { open: Arc::downgrade(address), level });
+        }
+        self.last_calls.insert(level, (now, Some(address.ip())));
+        Some(level)
+    }
+
+    /// The machines of the connected frontends whose highest level is one of these.
+    pub(crate) fn connected(&self, levels: Range<FeatureLevel>) -> BTreeSet<IpAddr> {
+        let matching =
+            self.connections.iter().filter(|(_, known)| levels.contains(&known.level) && known.is_open());
+        matching.map(|(address, _)| address.ip()).collect()
+    }
+
+    /// The last call of a frontend whose highest level is one of these.
+    pub(crate) fn last_call(&self, levels: Range<FeatureLevel>, now: Duration) -> Option<OldCall> {
+        let matching = self.last_calls.iter().filter(|(level, _)| levels.contains(level));
+        let (at, machine) = matching.map(|(_, call)| *call).max()?;
+        Some(OldCall { age: now.saturating_sub(at), machine })
+    }
+
+    /// The time since a node has relayed a call of a frontend whose highest level is one of these.
+    pub(crate) fn since_relayed(&self, levels: Range<FeatureLevel>, now: Duration) -> Option<Duration> {
+        let matching = self.relayed.iter().filter(|(level, _)| levels.contains(level));
+        matching.map(|(_, at)| now.saturating_sub(*at)).min()
+    }
 }
 
 #[cfg(test)]
@@ -92,52 +89,51 @@ mod tests {
 
     use super::*;
 
-    fn call<'a>(name: &'a str, level: Option<u32>, address: &'a Arc<SocketAddr>) -> Incoming<'a> {
+    const PREVIOUS: Range<FeatureLevel> = FeatureLevel(16)..FeatureLevel(17);
+    const REFUSED: Range<FeatureLevel> = FeatureLevel(0)..FeatureLevel(16);
+
+    fn call<'a>(name: &'a str, level: Option<u32>, address: Option<&'a Arc<SocketAddr>>) -> Incoming<'a> {
         let callers = if name == "DescribeCluster" { Callers::All } else { Callers::Frontends };
-        Incoming { name, callers, peer: Peer::Anyone, level, address: Some(address) }
+        Incoming { name, callers, peer: Peer::Anyone, level, address }
     }
 
     #[test]
-    fn a_connection_has_the_level_that_its_calls_reveal_until_it_is_closed() {
+    fn a_frontend_is_connected_until_it_closes_and_its_last_call_stays() {
         let mut frontends = OldFrontends::default();
         let address = Arc::new(SocketAddr::from(([127, 0, 0, 1], 1)));
-        for (name, sent, cluster, expected) in [
-            ("DescribeCluster", None, 14, None),
-            ("CommitSegments", None, 13, Some(13)),
-            ("ReportHealth", None, 12, Some(13)),
-            ("ReportHealth", None, 13, Some(12)),
-            ("CommitSegments", None, 13, Some(12)),
-            ("DescribeCluster", None, 13, Some(12)),
-            ("AnnounceFrontend", None, 12, Some(11)),
-            ("ReportFrontend", None, 13, Some(13)),
-            ("ReportHealth", Some(14), 15, Some(14)),
-        ] {
-            let level = frontends.level_of(call(name, sent, &address), FeatureLevel(cluster), Duration::ZERO);
-            assert_eq!(level, expected.map(FeatureLevel), "{name} at level {cluster}");
-        }
-        assert_eq!([14, 15].map(|level| frontends.below(FeatureLevel(level)).len()), [0, 1]);
+        let mut note = |name| frontends.note(call(name, Some(16), Some(&address)), Duration::from_secs(2));
+        assert_eq!(note("DescribeCluster"), None, "it may be a node");
+        assert_eq!(note("CommitSegments"), Some(FeatureLevel(16)));
+        assert_eq!(note("DescribeCluster"), Some(FeatureLevel(16)));
+        assert_eq!([PREVIOUS, REFUSED].map(|levels| frontends.connected(levels).len()), [1, 0]);
+
         let reused = Arc::new(*address);
         drop(address);
-        assert!(frontends.below(FeatureLevel(15)).is_empty());
-        let described = call("DescribeCluster", None, &reused);
-        assert_eq!(frontends.level_of(described, FeatureLevel(15), Duration::ZERO), None);
+        assert!(frontends.connected(PREVIOUS).is_empty());
+        assert_eq!(frontends.note(call("DescribeCluster", Some(16), Some(&reused)), Duration::ZERO), None);
+        let last = OldCall { age: Duration::from_secs(5), machine: Some(reused.ip()) };
+        assert_eq!(frontends.last_call(PREVIOUS, Duration::from_secs(7)), Some(last));
+    }
+
+    #[test]
+    fn a_frontend_without_the_header_is_too_old() {
+        let mut frontends = OldFrontends::default();
+        let address = Arc::new(SocketAddr::from(([127, 0, 0, 1], 1)));
+
+        let level = frontends.note(call("CommitSegments", None, Some(&address)), Duration::ZERO);
+        assert!(REFUSED.contains(&level.unwrap()));
+        assert_eq!(frontends.last_call(PREVIOUS, Duration::ZERO), None);
     }
 
     #[test]
     fn a_relayed_call_is_remembered_by_its_time_instead_of_its_connection() {
         let mut frontends = OldFrontends::default();
-        let relayed = Incoming {
-            name: "CommitSegments",
-            callers: Callers::Frontends,
-            peer: Peer::Anyone,
-            level: Some(15),
-            address: None,
-        };
+        let relayed = call("CommitSegments", Some(16), None);
         let now = Duration::from_secs(7);
 
-        assert_eq!(frontends.level_of(relayed, FeatureLevel(15), now), Some(FeatureLevel(15)));
-        assert!(frontends.below(FeatureLevel(16)).is_empty());
-        assert_eq!(frontends.last_relayed_below(FeatureLevel(15)), None);
-        assert_eq!(frontends.last_relayed_below(FeatureLevel(16)), Some(now));
+        assert_eq!(frontends.note(relayed, Duration::from_secs(4)), Some(FeatureLevel(16)));
+        assert!(frontends.connected(PREVIOUS).is_empty());
+        assert_eq!(frontends.since_relayed(REFUSED, now), None);
+        assert_eq!(frontends.since_relayed(PREVIOUS, now), Some(Duration::from_secs(3)));
     }
 }

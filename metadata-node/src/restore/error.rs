@@ -49,11 +49,6 @@ pub enum RestoreError {
          start. Use the promoted cluster; otherwise run `standby cancel`, with --force if that standby is lost, and restore again"
     )]
     FencedMeanwhile(String),
-    /// Frontends of the cluster may not know holes.
-    #[error(
-        "--skip-missing needs feature level 12: restore without it, upgrade the cluster, and restore again"
-    )]
-    CannotSkip,
     /// The backup does not have the wanted time.
     #[error("--until {:.3} is outside the backup: choose a time from {:.3} until now", Utc(*.until), Utc(*.complete_from))]
     OutsideBackup { until: Timestamp, complete_from: Timestamp },

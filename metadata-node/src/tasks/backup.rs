@@ -208,7 +208,8 @@ impl Backup {
             self.progress = None;
             self.handle.backup_read_backs().clear();
             self.waiting_since = None;
-            (self.handle.findings().standby, self.last_report) = (None, None);
+            self.handle.findings().note_standby(None);
+            self.last_report = None;
             return None;
         };
         let archivable = *self.handle.raft().watch_archivable().borrow();

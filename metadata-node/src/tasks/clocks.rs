@@ -8,8 +8,8 @@ use std::time::Duration;
 use carnax_core::object_key::INCARNATION;
 use carnax_core::problem::Problem;
 use carnax_core::time::Utc;
+use carnax_metadata_state::Command;
 use carnax_metadata_state::deliberate_bugs::{DeliberateBug, makes};
-use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_platform::log_repeated;
 use tokio_util::sync::CancellationToken;
 
@@ -101,7 +101,8 @@ async fn lead(handle: &Handle) -> Result<(), Problem> {
         Some(jump) => stored.for_jump(now, jump),
         None => ahead.map_or(stored, |ahead| stored.updated(now, ahead)),
     };
-    if pause == stored || view.state.feature_level() < Some(FeatureLevel::DELETION_PAUSE) {
+    // Below the floor, no entry has a time. The step waits for its pause until the level is raised.
+    if pause == stored || !handle.has_floor() {
         return Ok(());
     }
 

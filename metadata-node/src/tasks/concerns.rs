@@ -89,7 +89,7 @@ impl Checks {
         handle.findings().checked = (self.term, concerns);
     }
 
-    /// Omits the nodes that do not answer, which Raft notices too, and those that lack the call.
+    /// Omits the nodes that do not answer, which Raft notices too.
     async fn ask_followers(
         &mut self,
         status: &ClusterStatus,

@@ -3,7 +3,7 @@
 //!
 //! Design: `docs/dev/design/membership.md`.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use carnax_core::access::scram::ScramKeys;
@@ -12,7 +12,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_metadata_raft::RaftStatus;
-use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
+use carnax_metadata_state::{Command, answer, due, is_time_known};
 use carnax_platform::log_repeated;
 use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken, FindToken};
 use tokio_util::sync::CancellationToken;
@@ -35,8 +35,8 @@ pub(crate) struct Duties {
     pub(crate) advertised: String,
     /// The token of the first administrator.
     pub(crate) admin_token: Option<Token>,
-    /// The feature level at which this process has compared that token with the state; 0 before.
-    pub(crate) token_checked_at: AtomicU32,
+    /// Whether this process has compared that token with the state.
+    pub(crate) is_token_checked: AtomicBool,
     pub(crate) topic_default_durability: Option<String>,
     pub(crate) memory_bytes: Option<u64>,
 }
@@ -65,6 +65,10 @@ impl Duties {
         let status = self.handle.raft().status();
         let recorded = answer::status(&view.state);
         self.finish_bootstrap().await?;
+        if !self.handle.has_floor() {
+            return Ok(());
+        }
+
         if let Err(problem) = self.set_topic_default().await {
             log_repeated!(info, %problem, "failed to set the default durability of topics, retrying");
         }
@@ -131,9 +135,7 @@ impl Duties {
         let Some(value) = &self.topic_default_durability else { return Ok(()) };
         let view = self.handle.raft().state();
         let name = ClusterSettings::TOPIC_DURABILITY;
-        let is_supported =
-            view.state.feature_level().is_some_and(|level| level >= FeatureLevel::DEFAULT_DURABILITY);
-        if is_supported && !answer::describe_settings(&view.state).entries.contains_key(name) {
+        if !answer::describe_settings(&view.state).entries.contains_key(name) {
             let entries = [(name.to_owned(), Some(value.clone()))].into();
             self.handle.propose(Command::AlterSettings(AlterSettings { entries })).await?;
             tracing::info!(%value, "default durability of topics set");
@@ -150,38 +152,37 @@ impl Duties {
         Ok(())
     }
 
-    /// Adopts the configured administrator token. Below feature level 13, it is created whenever the cluster has no other
-    /// valid one.
+    /// Adopts the configured administrator token.
     async fn create_admin_token(&self) -> Result<(), Problem> {
         let Some(token) = &self.admin_token else { return Ok(()) };
         let view = self.handle.raft().state();
         if !is_time_known(view.state.log_time()) {
             return Ok(());
         }
-        let level = view.state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
-        let is_checked = self.token_checked_at.load(Ordering::Relaxed) == level.0;
-        let command = if level >= FeatureLevel::CONFIGURED_TOKENS {
-            let is_new = !is_checked && !answer::was_configured(&view.state, token.hash());
-            is_new.then(|| Command::ConfigureToken { token: admin_request(token, false) })
-        } else {
-            let is_needed =
-                level >= FeatureLevel::TOKENS && !answer::has_admin(&view.state, self.handle.log_time());
-            is_needed.then(|| Command::CreateToken(admin_request(token, true)))
-        };
-        if let Some(command) = command
-            && let Err(problem) = self.handle.propose(command).await
-        {
-            if !matches!(problem.code, ErrorCode::Conflict | ErrorCode::InvalidValue | ErrorCode::TooLarge) {
-                return Err(problem);
+
+        if !self.is_token_checked.load(Ordering::Relaxed) {
+            if !answer::was_configured(&view.state, token.hash()) {
+                self.configure_token(token).await?;
             }
-            let problem = problem.described();
-            log_repeated!(warn, %problem, "configured administrator token refused");
-        }
-        if !is_checked {
             self.log_admin_token(token).await?;
-            self.token_checked_at.store(level.0, Ordering::Relaxed);
+            self.is_token_checked.store(true, Ordering::Relaxed);
         }
         self.handle.finish_admin_token();
+        Ok(())
+    }
+
+    /// Fails only if a retry can help.
+    async fn configure_token(&self, token: &Token) -> Result<(), Problem> {
+        let Err(problem) = self.handle.propose(Command::ConfigureToken { token: admin_request(token) }).await
+        else {
+            return Ok(());
+        };
+        if !matches!(problem.code, ErrorCode::Conflict | ErrorCode::InvalidValue | ErrorCode::TooLarge) {
+            return Err(problem);
+        }
+
+        let problem = problem.described();
+        log_repeated!(warn, %problem, "configured administrator token refused");
         Ok(())
     }
 
@@ -219,7 +220,7 @@ impl Duties {
     }
 }
 
-fn admin_request(token: &Token, only_without_admin: bool) -> CreateToken {
+fn admin_request(token: &Token) -> CreateToken {
     CreateToken {
         id: token.id().clone(),
         hash: token.hash(),
@@ -227,7 +228,7 @@ fn admin_request(token: &Token, only_without_admin: bool) -> CreateToken {
         grants: vec![Grant::admin()],
         expires: None,
         quotas: Quotas::default(),
-        only_without_admin,
+        only_without_admin: false,
         keys: Some(ScramKeys::of(token)),
     }
 }

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::MemberId;
 use carnax_core::problem::Problem;
-use carnax_rpc::released::ReportLoad;
 use carnax_rpc::{
-    AnnounceFrontend, BrokerState, ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup,
-    JoinClassicGroup, OpenKafkaProducer, ReportFrontend, SyncClassicGroup, WatchBrokers,
+    BrokerState, ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup, JoinClassicGroup,
+    OpenKafkaProducer, ReportFrontend, SyncClassicGroup, WatchBrokers,
 };
 use carnax_test_support::{finish, simulate};
 use futures::StreamExt;
@@ -133,20 +132,17 @@ fn frontends_of_kafka_clients_know_each_other_and_get_producer_ids() {
     simulate(async {
         let cluster = TestCluster::start(1).await;
         let announce = |process, address: &str| {
-            let frontend =
-                AnnounceFrontend { process, address: address.to_owned(), zone: None, leaving: false };
-            ReportLoad { frontend, load: 0, ranks: None }
+            let broker = BrokerState {
+                address: address.to_owned(),
+                zone: None,
+                leaving: false,
+                load: Some(0),
+                ranks: None,
+            };
+            ReportFrontend { process, health: None, broker: Some(broker), outcomes: None }
         };
         cluster.call(announce(1, "a:9092")).await.unwrap();
-        let broker = BrokerState {
-            address: "b:9092".to_owned(),
-            zone: None,
-            leaving: false,
-            load: Some(0),
-            ranks: None,
-        };
-        let report = ReportFrontend { process: 2, health: None, broker: Some(broker), outcomes: None };
-        let live = cluster.call(report).await.unwrap().brokers.unwrap().live;
+        let live = cluster.call(announce(2, "b:9092")).await.unwrap().brokers.unwrap().live;
         let addresses: Vec<&str> = live.frontends.iter().map(|frontend| frontend.address.as_str()).collect();
         assert_eq!(addresses, ["a:9092", "b:9092"]);
         let first = cluster.call(OpenKafkaProducer {}).await.unwrap().producer;

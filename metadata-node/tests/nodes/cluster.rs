@@ -49,8 +49,9 @@ pub(crate) struct TestCluster {
     /// The configured token of nodes that are started from now on.
     pub(crate) admin_token: Option<Token>,
     pub(crate) topic_default_durability: Option<String>,
-    /// The maximum feature level of nodes that are started from now on.
+    /// The maximum feature level of nodes that are started from now on. Below the floor, they act as an older release.
     pub(crate) feature_level_max: Option<u32>,
+    pub(crate) upgrade_wait: Duration,
     pub(crate) queues: Arc<TestQueues>,
     /// The network of the test client.
     pub(crate) network: Arc<dyn Network>,
@@ -123,6 +124,7 @@ impl TestCluster {
             admin_token: None,
             topic_default_durability: None,
             feature_level_max: None,
+            upgrade_wait: Duration::from_hours(24),
             queues: Arc::default(),
         }
     }
@@ -160,6 +162,7 @@ impl TestCluster {
             backup: self.backup.clone(),
             log: self.log,
             feature_level_max: self.feature_level_max,
+            upgrade_wait: self.upgrade_wait,
             admin_token: self.admin_token.clone(),
             topic_default_durability: self.topic_default_durability.clone(),
             tls: node.tls.clone(),
@@ -185,6 +188,15 @@ impl TestCluster {
         let running = self.nodes[node].running.take().expect("the node is running");
         running.shutdown.cancel();
         finish("the node stops", running.machine.join()).await.unwrap();
+    }
+
+    /// Starts a node with this highest feature level, after stopping it if it runs.
+    pub(crate) async fn restart_with_level(&mut self, node: usize, level_max: u32) {
+        if self.nodes[node].is_running() {
+            self.stop_node(node).await;
+        }
+        self.feature_level_max = Some(level_max);
+        self.start_node(node);
     }
 
     pub(crate) fn kill_node(&mut self, node: usize) {
@@ -306,6 +318,16 @@ impl TestCluster {
                 && status.leader == status.answered_by
                 && voters == count
                 && status.nodes.len() == count
+        })
+        .await
+    }
+
+    /// Waits until the leader has this feature level.
+    pub(crate) async fn wait_for_level(&self, level: u32) -> ClusterStatus {
+        self.wait(&format!("level {level}"), |status| {
+            status.leader.is_some()
+                && status.leader == status.answered_by
+                && status.feature_level == Some(level)
         })
         .await
     }

@@ -1,11 +1,12 @@
 //! Goal: a frontend is notified only of the partitions that it subscribes to, and only by a node that is current.
-//! Method: compares both kinds of feeds of one node; stops the other nodes of a cluster.
+//! Method: compares the feeds of a topic and of one of its partitions; stops the other nodes of a cluster.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::PartitionIndex;
+use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
 use carnax_rpc::{
-    AlterTopic, ExchangeNotices, ReportHealth, TopicRef, WatchCommits, WatchPartitions, WatchedSubject,
+    AlterTopic, ExchangeNotices, FeedNotice, FrontendHealth, ReportFrontend, TopicRef, WatchPartitions,
+    WatchedSubject,
 };
 use carnax_test_support::{finish, simulate};
 use futures::{Stream, StreamExt};
@@ -25,6 +26,22 @@ async fn next<T>(feed: &mut (impl Stream<Item = T> + Unpin)) -> T {
     finish("the next notice", feed.next()).await.unwrap()
 }
 
+/// The confirmed feed of a whole topic at a node.
+pub(crate) async fn watch_topic(
+    cluster: &TestCluster,
+    node: usize,
+    topic: TopicId,
+) -> impl Stream<Item = FeedNotice> + Unpin + use<> {
+    let add = vec![WatchedSubject { topic, partition: None }];
+    let request = WatchPartitions { add, ..WatchPartitions::default() };
+    let requests = futures::stream::iter([request]).chain(futures::stream::pending());
+    let feed = cluster.channel(node).bidirectional::<WatchPartitions>(requests, TIMEOUT).await.unwrap();
+
+    let mut feed = feed.map(Result::unwrap);
+    assert!(next(&mut feed).await.is_answer(), "the subscription is confirmed");
+    feed
+}
+
 #[test]
 fn a_feed_reports_only_the_watched_partition() {
     simulate(async {
@@ -36,9 +53,7 @@ fn a_feed_reports_only_the_watched_partition() {
             .await
             .unwrap();
 
-        let everything = cluster.channel(0).stream(WatchCommits {}, TIMEOUT).await.unwrap();
-        let mut everything = everything.map(Result::unwrap);
-        assert!(next(&mut everything).await.partitions.is_empty(), "the first notice has no partitions");
+        let mut everything = watch_topic(&cluster, 0, writer.topic).await;
         let (changes, requests) = mpsc::channel(1);
         let requests = ReceiverStream::new(requests);
         let watched = cluster.channel(0).bidirectional::<WatchPartitions>(requests, TIMEOUT).await.unwrap();
@@ -121,7 +136,11 @@ fn a_follower_sends_tails_and_confirms_them_only_with_a_quorum() {
 fn an_isolated_node_ends_its_feeds_and_accepts_no_reports_of_frontends() {
     simulate(async {
         let mut cluster = TestCluster::start(3).await;
-        let report = |process| ReportHealth { process, works: true, serves_kafka: true };
+        let topic = Writer::open(&cluster, "t").await.topic;
+        let report = |process| {
+            let health = Some(FrontendHealth { works: true, serves_kafka: true });
+            ReportFrontend { process, health, broker: None, outcomes: None }
+        };
         cluster.call(report(1)).await.unwrap();
         assert_eq!(cluster.call(report(2)).await.unwrap().others_work, Some(true));
         cluster.call(ExchangeNotices { notices: vec!["slow: batch".to_owned()] }).await.unwrap();
@@ -132,8 +151,7 @@ fn an_isolated_node_ends_its_feeds_and_accepts_no_reports_of_frontends() {
 
         let leader = cluster.leader().await;
         let node = cluster.channel(leader);
-        let mut feed = node.stream(WatchCommits {}, TIMEOUT).await.unwrap().map(Result::unwrap);
-        next(&mut feed).await;
+        let mut feed = watch_topic(&cluster, leader, topic).await;
         (0..3).filter(|other| *other != leader).for_each(|other| cluster.kill_node(other));
         assert_eq!(finish("the next notice", feed.next()).await, None);
         let refused = node.bidirectional::<WatchPartitions>(futures::stream::pending(), TIMEOUT).await;

@@ -99,11 +99,8 @@ fn combined_calls_share_log_entries_and_fail_alone() {
         calls.insert(5, WorkerCall::Settle(missing));
         let before = cluster.wait("quiet", |_| true).await.applied;
 
-        let replies = cluster
-            .channel(0)
-            .stream(CombinedCalls { calls, restores_slices: false }, TIMEOUT)
-            .await
-            .unwrap();
+        let replies =
+            cluster.channel(0).stream(CombinedCalls { calls, restores_slices: true }, TIMEOUT).await.unwrap();
         let mut offsets = Vec::new();
         for (position, reply) in replies.try_collect::<Vec<_>>().await.unwrap() {
             match reply {
@@ -119,7 +116,7 @@ fn combined_calls_share_log_entries_and_fail_alone() {
 }
 
 #[test]
-fn a_combined_call_repeats_an_inline_slice_only_for_released_frontends() {
+fn a_combined_call_sends_an_inline_slice_once() {
     simulate(async {
         let cluster = crate::flush::start().await;
         let mut writer = Writer::open(&cluster, "t").await;
@@ -138,16 +135,13 @@ fn a_combined_call_repeats_an_inline_slice_only_for_released_frontends() {
         .await;
         let leader = cluster.channel(cluster.leader().await);
         let receive = ReceiveMessages { max_messages: 1, ..create_queue(&cluster, &[]).await };
-        for (restores_slices, leases, expected) in [(false, 0..3, [100, 100, 100]), (true, 3..6, [100, 0, 0])]
-        {
-            let call = |id| WorkerCall::Receive(ReceiveMessages { lease: LeaseId(id), ..receive.clone() });
-            let calls = CombinedCalls { calls: leases.map(call).collect(), restores_slices };
-            let lengths = leader.stream(calls, TIMEOUT).await.unwrap().map_ok(|(_, reply)| {
-                let Ok(WorkerReply::Received(received)) = reply else { panic!("{reply:?}") };
-                received.leased[0].messages.plan.as_ref().unwrap().inline[0].bytes.len()
-            });
-            assert_eq!(lengths.try_collect::<Vec<_>>().await.unwrap(), expected);
-        }
+        let call = |id| WorkerCall::Receive(ReceiveMessages { lease: LeaseId(id), ..receive.clone() });
+        let calls = CombinedCalls { calls: (0..3).map(call).collect(), restores_slices: true };
+        let lengths = leader.stream(calls, TIMEOUT).await.unwrap().map_ok(|(_, reply)| {
+            let Ok(WorkerReply::Received(received)) = reply else { panic!("{reply:?}") };
+            received.leased[0].messages.plan.as_ref().unwrap().inline[0].bytes.len()
+        });
+        assert_eq!(lengths.try_collect::<Vec<_>>().await.unwrap(), [100, 0, 0]);
     });
 }
 

@@ -14,6 +14,7 @@ mod cluster;
 mod damaged_disks;
 mod disks;
 mod feeds;
+mod floor;
 mod flush;
 mod groups;
 mod guarantees;

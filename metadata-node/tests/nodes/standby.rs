@@ -5,6 +5,7 @@ mod damage;
 mod dry_runs;
 mod fences;
 mod following;
+mod levels;
 mod promoting;
 
 use std::sync::Arc;

@@ -9,13 +9,13 @@ use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::{
     AddNode, ClusterStatus, FetchFrom, FetchPlan, PlanFetch, PlanFetches, TopicRef, TransferLeadership,
-    WatchCommits,
 };
 use carnax_test_support::{free_address, simulate, wait_for_ok};
 use futures::StreamExt;
 use tokio::time::Instant;
 
 use crate::cluster::{TIMEOUT, TestCluster};
+use crate::feeds::watch_topic;
 use crate::writer::{Writer, base_offset};
 
 fn plan(topic: &str) -> PlanFetch {
@@ -190,9 +190,7 @@ fn operators_can_transfer_leadership_and_remove_nodes() {
         let mut cluster = TestCluster::start(3).await;
         let mut writer = Writer::open(&cluster, "t").await;
         let before = cluster.leader().await;
-        let feed = cluster.channel(before).stream(WatchCommits {}, TIMEOUT).await.unwrap();
-        let mut feed = feed.map(Result::unwrap);
-        assert!(feed.next().await.unwrap().partitions.is_empty(), "the first notice has no partitions");
+        let mut feed = watch_topic(&cluster, before, writer.topic).await;
         writer.commit(&cluster).await;
         let notice = feed.next().await.unwrap();
         assert_eq!(

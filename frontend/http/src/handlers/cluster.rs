@@ -18,7 +18,6 @@ use carnax_core::http::{
     AddNodeRequest, AlterSettingsRequest, SettingsResponse, TransferLeadershipRequest, UpgradeClusterRequest,
 };
 use carnax_core::id::NodeId;
-use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::topic::ConfigEntries;
 use carnax_frontend_base::access::Caller;
@@ -33,7 +32,7 @@ use carnax_rpc::{
     AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
     DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
     MaintenanceDescription, MembershipChanged, RemoveNode, SettingsDescription, StateComparison,
-    TransferLeadership, UpgradeCluster, level,
+    TransferLeadership, UpgradeCluster,
 };
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderMap, Uri};
@@ -83,8 +82,8 @@ pub(crate) async fn describe(
         Box::pin(health::probe_store(&*services.accept.context.object_store)).await?;
     }
     let ClusterView { metadata, findings } = view(&services.client).await?;
-    let mut notices = metadata.notices();
-    notices.extend(services.access.providers.iter().flat_map(|providers| providers.notices()));
+    let mut notices: Vec<String> =
+        services.access.providers.iter().flat_map(|providers| providers.notices()).collect();
     let reaches_leader = findings.is_empty() && metadata.leader.is_some();
     let mut unreached = Vec::new();
     if reaches_leader {
@@ -126,7 +125,7 @@ pub(crate) async fn describe(
     }))
 }
 
-/// What any frontend has reported to the leader. `None` if the leader does not answer or has an earlier version.
+/// The notices of the leader, and those that frontends have reported to it. `None` if it does not answer.
 async fn frontend_notices(client: &MetadataClient) -> Option<Vec<String>> {
     let asking = client.idempotent_command(ExchangeNotices { notices: Vec::new() });
     Some(tokio::time::timeout(SLOW_STATUS, asking).await.ok()?.ok()?.notices)
@@ -285,9 +284,9 @@ pub(crate) async fn transfer_leadership(
     Ok(Json(services.client.command(command).await?))
 }
 
-/// Raises the feature level of the cluster.
+/// Raises the feature level of the cluster now.
 ///
-/// All metadata nodes must support the new level.
+/// All metadata nodes must support the new level. Without this request, the level rises a day after all servers were upgraded.
 #[utoipa::path(
     post, path = "/v1/cluster/upgrade", operation_id = "upgrade_cluster", tag = "cluster", request_body = UpgradeClusterRequest,
     responses((status = 200, description = "The previous and the new level", body = ClusterUpgraded))
@@ -337,7 +336,7 @@ pub(crate) async fn settings(
     State(services): State<Arc<Services>>,
 ) -> Result<Json<SettingsResponse>, Failure> {
     let described = services.client.query(DescribeSettings {}).await?;
-    Ok(Json(response(&services, described).await))
+    Ok(Json(response(described)))
 }
 
 /// Changes settings of the cluster.
@@ -359,13 +358,12 @@ pub(crate) async fn alter_settings(
     check_settings(&entries, &caller)?;
     let starts_audit = entries.get("audit.enabled").is_some_and(|value| value.as_deref() != Some("0"));
     if starts_audit && services.query_audit_state().await? == AuditState::Unavailable {
-        services.client.check_level(level::AUDIT, "the audit log").await?;
         let detail = "an ordinary topic has the name __audit: copy it to another name, and delete it";
         return Err(Problem::new(ErrorCode::Conflict, detail).into());
     }
 
     let counts = async {
-        let current = response(&services, services.client.query(DescribeSettings {}).await?).await;
+        let current = response(services.client.query(DescribeSettings {}).await?);
         removal::by_settings(&services, &current.settings, entries.clone()).await
     };
     let execute = |command: AlterSettings| async {
@@ -376,7 +374,7 @@ pub(crate) async fn alter_settings(
         {
             attempt.finish(None);
         }
-        Ok(Json(response(&services, altered).await))
+        Ok(Json(response(altered)))
     };
     Ok(mode.run_command(AlterSettings { entries: entries.clone() }, counts, execute).await?)
 }
@@ -396,11 +394,8 @@ fn check_settings(entries: &BTreeMap<String, Option<String>>, caller: &Caller) -
     Ok(())
 }
 
-async fn response(services: &Services, described: SettingsDescription) -> SettingsResponse {
+fn response(described: SettingsDescription) -> SettingsResponse {
     let mut settings = ClusterSettings::default_entries();
-    if !services.client.has_level(level::LARGE_INLINE).await.unwrap_or(true) {
-        settings.insert("inline.bytes".to_owned(), limits::INLINE_BYTES_V0_2.to_string());
-    }
     settings.extend(described.entries);
     SettingsResponse { settings }
 }

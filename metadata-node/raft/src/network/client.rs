@@ -50,7 +50,7 @@ enum Kind {
 #[derive(Debug, Clone)]
 pub(crate) struct Connections {
     pub(super) envelopes: Envelopes,
-    pub(super) settings: Arc<RaftSettings>,
+    pub(crate) settings: Arc<RaftSettings>,
     pub(crate) detector: Detector,
     pub(crate) stall: Stall,
     pub(crate) vote_gate: VoteGate,

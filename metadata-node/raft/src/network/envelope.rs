@@ -11,7 +11,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::clock::Clock;
-use carnax_rpc::DiskUsage;
+use carnax_rpc::{ClusterStatus, DiskUsage};
 use serde::{Deserialize, Serialize};
 
 use crate::panics::Skips;
@@ -29,22 +29,22 @@ pub(super) struct Envelope<T> {
     to: NodeId,
     /// The sender's wall clock.
     wall: Timestamp,
-    /// The highest feature level that the sender supports; none in messages of older versions.
+    /// The highest feature level that the sender supports. Without one, the sender is refused as too old.
     #[serde(default)]
     level_max: Option<FeatureLevel>,
-    /// The disk of the sender; none in messages of older versions, and before its first measurement.
+    /// The disk of the sender; none before its first measurement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     disk: Option<DiskUsage>,
-    /// Whether the sender leads, but most voters do not answer it; never set by older versions.
+    /// Whether the sender leads, but most voters do not answer it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_quorum: bool,
-    /// Whether the sender leads, but its entries get no Raft commit; never set by older versions.
+    /// Whether the sender leads, but its entries get no Raft commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_stalled: bool,
-    /// Whether the sender has passed the check of its start; never set by older versions.
+    /// Whether the sender has passed the check of its start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_checked: bool,
-    /// The last entry that the process of the sender has skipped; never set by older versions.
+    /// The last entry that the process of the sender has skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     skipped: Option<LogIndex>,
     body: T,
@@ -80,8 +80,11 @@ pub(crate) struct Envelopes {
     cluster: ClusterId,
     node: NodeId,
     level_max: FeatureLevel,
+    floor: FeatureLevel,
     clock: Arc<dyn Clock>,
     peers: Arc<Mutex<BTreeMap<NodeId, Heard>>>,
+    /// The peers below the floor: their highest level, and the time of their last message.
+    outdated: Arc<Mutex<BTreeMap<NodeId, (FeatureLevel, Duration)>>>,
     disk: Arc<Mutex<Option<DiskUsage>>>,
     lacks_quorum: Arc<AtomicBool>,
     is_stalled: Arc<AtomicBool>,
@@ -96,8 +99,10 @@ impl Envelopes {
             cluster,
             node,
             level_max,
+            floor: settings.floor(),
             clock,
             peers: Arc::default(),
+            outdated: Arc::default(),
             disk: Arc::default(),
             lacks_quorum: Arc::default(),
             is_stalled: Arc::default(),
@@ -193,6 +198,17 @@ impl Envelopes {
         }
         let heard_at = self.clock.monotonic();
         let level_max = envelope.level_max.unwrap_or(FeatureLevel::UNRECORDED);
+        // Replies pass here too, so each quorum of this node consists of nodes that support the floor.
+        if level_max < self.floor {
+            self.outdated().insert(envelope.from, (level_max, heard_at));
+            return refuse(format!(
+                "node {} supports feature levels up to {level_max}, but node {} needs level {}: start the new version on all \
+                 nodes",
+                envelope.from, self.node, self.floor
+            ));
+        }
+        self.outdated().remove(&envelope.from);
+
         let clock = PeerClock { wall: envelope.wall, heard_at, level_max, disk: envelope.disk };
         let mut peers = self.peers();
         let led_at = peers.get(&envelope.from).and_then(|before| before.led_at);
@@ -214,12 +230,24 @@ impl Envelopes {
         self.peers().iter().map(|(node, heard)| (*node, heard.clock)).collect()
     }
 
+    /// The running peers that are refused because they do not support the floor, with their highest levels.
+    pub(crate) fn outdated_peers(&self) -> BTreeMap<NodeId, FeatureLevel> {
+        let now = self.clock.monotonic();
+        let mut outdated = self.outdated();
+        outdated.retain(|_, (_, heard_at)| now.saturating_sub(*heard_at) <= ClusterStatus::SILENCE_MAX);
+        outdated.iter().map(|(node, (level, _))| (*node, *level)).collect()
+    }
+
     /// The time since the last message of each peer as the leader of this node, with a quorum. A removed node still
     /// receives replies, but no messages of a leader.
     pub(crate) fn leaders_heard(&self) -> BTreeMap<NodeId, Duration> {
         let now = self.clock.monotonic();
         let peers = self.peers();
         peers.iter().filter_map(|(node, heard)| Some((*node, now.saturating_sub(heard.led_at?)))).collect()
+    }
+
+    fn outdated(&self) -> MutexGuard<'_, BTreeMap<NodeId, (FeatureLevel, Duration)>> {
+        self.outdated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Heard>> {
@@ -241,6 +269,21 @@ mod tests {
         node.skips.begin_at(LogIndex(5));
         node.skips.set_applied(LogIndex(applied));
         node
+    }
+
+    #[test]
+    fn a_node_refuses_a_peer_below_the_floor_until_it_is_upgraded() {
+        let receiver = node(2, 7);
+        let receive = |level_max| receiver.open(Envelope { level_max, ..node(1, 7).seal(NodeId(2), ()) });
+        let below = FeatureLevel(FeatureLevel::FLOOR.0 - 1);
+
+        assert!(receive(None).is_err());
+        assert!(receive(Some(below)).unwrap_err().detail.contains("start the new version"));
+        assert_eq!(receiver.outdated_peers(), [(NodeId(1), below)].into());
+        assert!(receiver.clocks().is_empty(), "its clock has no vote");
+
+        receive(Some(FeatureLevel::FLOOR)).unwrap();
+        assert!(receiver.outdated_peers().is_empty());
     }
 
     #[test]

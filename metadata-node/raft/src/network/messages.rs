@@ -38,7 +38,7 @@ calls! {
     TransferLeader(TransferRequest) => TransferReply;
     /// Requests the index that a read starting now must include.
     ReadIndex(()) => LogIndex;
-    /// Asks a voter whether it gets no answer from the leader with this vote. Nodes up to version 0.3 lack the call.
+    /// Asks a voter whether it gets no answer from the leader with this vote.
     CheckLeader(Vote) => LeaderCheck;
 }
 

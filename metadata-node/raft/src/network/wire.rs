@@ -63,7 +63,7 @@ pub(super) enum AppendRefusal {
     HigherVote(Vote),
 }
 
-/// Whether a voter agrees to a takeover. Nodes up to version 0.5 agree only if the port of the leader refuses them.
+/// Whether a voter agrees to a takeover.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum LeaderCheck {
     /// With the end of the voter's log.
@@ -123,9 +123,8 @@ pub(super) struct SnapshotReply {
 
 /// The committed entry that a request reports, unless a later leader than its sender wrote that entry.
 ///
-/// If a node up to version 0.5 is elected again while a stream of its former term builds a request, it can combine the old
-/// vote with the new commit. The follower would then apply entries of the former term that were never committed. The sender
-/// checks too, because the oldest releases do not.
+/// If a node is elected again while a stream of its former term builds a request, the request can combine the old vote with the
+/// new commit. The follower would then apply entries of the former term that were never committed.
 fn valid_commit(vote: types::Vote, commit: Option<types::LogId>) -> Option<types::LogId> {
     commit.filter(|commit| commit.leader_id <= vote.leader_id)
 }

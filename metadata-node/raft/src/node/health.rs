@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use carnax_core::id::NodeId;
-use carnax_metadata_state::FeatureLevel;
 use carnax_platform::rpc::Channel;
 use carnax_rpc::NodeProgress;
 use futures::future::join_all;
@@ -50,9 +49,7 @@ impl RaftNode {
     /// A channel for the calls of frontends, if `address` is that of another node that leads and answers this one.
     pub fn relay_to(&self, address: &str) -> Option<Channel> {
         let (leader, _) = self.leadership().leader.filter(|(_, known)| known == address)?;
-        // With TLS, earlier versions refuse the calls of frontends from a node.
-        let accepts_relays = self.peer_clocks().get(&leader)?.level_max > FeatureLevel::V0_5;
         let answers = self.0.connections.detector.unanswered_for().is_none();
-        if accepts_relays && answers { self.0.connections.relay(leader, address) } else { None }
+        if answers { self.0.connections.relay(leader, address) } else { None }
     }
 }

@@ -32,8 +32,7 @@ pub(crate) struct FrontendTable {
 struct Heard {
     at: Duration,
     zone: Option<String>,
-    /// `None` for a version that knows no ranks.
-    load: Option<u64>,
+    load: u64,
 }
 
 impl FrontendTable {
@@ -66,14 +65,15 @@ impl FrontendTable {
         if leaving {
             self.version += u64::from(self.frontends.remove(&key).is_some());
         } else if self.frontends.contains_key(&key) || self.frontends.len() < limits::FRONTENDS_MAX {
-            self.version += u64::from(self.frontends.insert(key, Heard { at: now, zone, load }).is_none());
+            let heard = Heard { at: now, zone, load: load.unwrap_or(0) };
+            self.version += u64::from(self.frontends.insert(key, heard).is_none());
         } else {
             let detail = format_args!("too many frontends: limit {}", limits::FRONTENDS_MAX);
             return Err(Problem::new(ErrorCode::TooManyRequests, detail));
         }
         let complete = now.saturating_sub(since) >= limits::ANNOUNCE_EXPIRY;
         let inherited = ranks.filter(|_| !complete).unwrap_or(1);
-        let ranks = self.needed_ranks().map(|needed| self.ranks.update(needed.max(inherited), now));
+        let ranks = Some(self.ranks.update(self.needed_ranks().max(inherited), now));
         Ok(RankedFrontends { live: LiveFrontends { frontends: self.by_address(), complete }, ranks })
     }
 
@@ -110,16 +110,6 @@ impl FrontendTable {
         self.version += u64::from(self.frontends.len() < before);
     }
 
-    /// The addresses of live frontends that report no load, as all before version 0.3 do.
-    pub(crate) fn outdated(&self, now: Duration) -> Vec<String> {
-        let is_outdated =
-            |heard: &Heard| heard.load.is_none() && now.saturating_sub(heard.at) < limits::ANNOUNCE_EXPIRY;
-        let outdated = self.frontends.iter().filter(|(_, heard)| is_outdated(heard));
-        let mut addresses: Vec<String> = outdated.map(|((address, _), _)| address.clone()).collect();
-        addresses.dedup();
-        addresses
-    }
-
     /// The processes that were heard recently.
     pub(crate) fn list(&self, now: Duration) -> Vec<ListedFrontend> {
         let live =
@@ -127,20 +117,20 @@ impl FrontendTable {
         let listed = live.map(|((address, _), heard)| ListedFrontend {
             address: address.clone(),
             zone: heard.zone.clone(),
-            load_percent: heard.load.map(|load| load / (BrokerState::FULL_LOAD / 100)),
+            load_percent: Some(heard.load / (BrokerState::FULL_LOAD / 100)),
         });
         listed.collect()
     }
 
-    /// The frontends that the busiest zone needs, if all report their load.
-    fn needed_ranks(&self) -> Option<u32> {
+    /// The frontends that the busiest zone needs.
+    fn needed_ranks(&self) -> u32 {
         let mut zones = BTreeMap::<Option<&str>, u64>::new();
         for Heard { zone, load, .. } in self.frontends.values() {
             let sum = zones.entry(zone.as_deref()).or_default();
-            *sum = sum.saturating_add((*load)?);
+            *sum = sum.saturating_add(*load);
         }
         let busiest = zones.into_values().max().unwrap_or(0);
-        Some(u32::try_from(busiest.div_ceil(BrokerState::FULL_LOAD)).unwrap_or(u32::MAX))
+        u32::try_from(busiest.div_ceil(BrokerState::FULL_LOAD)).unwrap_or(u32::MAX)
     }
 
     /// Each address once. Its zone is unknown if its processes are in several ones.
@@ -175,7 +165,7 @@ mod tests {
         let (process, rest) = text.split_once('@').unwrap();
         let (address, zone) = rest.split_once('/').unwrap_or((rest, ""));
         let request = BrokerState {
-            load: None,
+            load: Some(0),
             ranks: None,
             address: address.to_owned(),
             zone: (!zone.is_empty()).then(|| zone.to_owned()),
@@ -231,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_busiest_zone_decides_the_ranks_if_all_frontends_report_a_load() {
+    fn the_busiest_zone_decides_the_ranks() {
         let mut table = FrontendTable::default();
         let report = |table: &mut FrontendTable, term, seconds, (process, zone): (u64, &str), load, ranks| {
             let (address, zone) = (process.to_string(), Some(zone.to_owned()));
@@ -242,11 +232,7 @@ mod tests {
         assert_eq!(report(&mut table, 1, 0, (2, "z2"), 1_000, None), Some(1));
         assert_eq!(report(&mut table, 1, 1, (1, "z1"), 900, Some(1)), Some(1));
         assert_eq!(report(&mut table, 1, 1, (3, "z1"), 101, Some(1)), Some(2));
-        announce(&mut table, 1, 2, "4@released");
-        assert_eq!(report(&mut table, 1, 3, (1, "z1"), 0, Some(2)), None);
-        assert_eq!(table.outdated(Duration::from_secs(7)), ["released"]);
-        assert!(table.outdated(Duration::from_secs(8)).is_empty());
-        assert_eq!(report(&mut table, 1, 8, (1, "z1"), 0, Some(5)), Some(2), "the released frontend is gone");
+        assert_eq!(report(&mut table, 1, 8, (1, "z1"), 0, Some(5)), Some(2), "the leader knows better");
         assert_eq!(report(&mut table, 2, 9, (1, "z1"), 0, Some(2)), Some(2), "a new leader");
         assert_eq!(report(&mut table, 2, 609, (1, "z1"), 0, Some(2)), Some(1));
     }

@@ -102,9 +102,7 @@ pub enum StandbyError {
     OtherPrimary(String),
     #[error("a planned promotion needs --primary; without the primary, use --force")]
     NeedsPrimary,
-    #[error(
-        "the primary does not look for a fence: set its cluster setting backup.heartbeat.ms, which needs feature level 14"
-    )]
+    #[error("the primary does not look for a fence: set its cluster setting backup.heartbeat.ms")]
     NoHeartbeat,
     #[error(
         "the primary has written no heartbeat for {0:?}, so it would not close its fence. Nothing was changed. When it has a \

@@ -1,6 +1,7 @@
 //! Tells the primary how current its standby is, so that an operator who watches only the primary notices a stale one.
 
 use carnax_core::cluster_document::FORMAT_VERSION;
+use carnax_metadata_state::FeatureLevel;
 use carnax_platform::log_repeated;
 use carnax_rpc::standby::{STANDBY_REPORT, StandbyReport};
 use tokio::sync::watch;
@@ -38,7 +39,12 @@ fn report_of(document: &Document) -> ReportDocument {
         current_at: document.progress.map_or(document.created, |progress| progress.current_at),
         is_complete: document.progress.is_some() && document.missing.count == 0,
     };
-    ReportDocument { format_version: FORMAT_VERSION, cluster: document.following.cluster, report }
+    ReportDocument {
+        format_version: FORMAT_VERSION,
+        cluster: document.following.cluster,
+        level_max: Some(FeatureLevel::CURRENT),
+        report,
+    }
 }
 
 async fn put(primary: &Bucket, report: &ReportDocument) -> Result<(), StandbyError> {

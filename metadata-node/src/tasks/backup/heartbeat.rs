@@ -12,7 +12,7 @@ use carnax_core::object_key::INCARNATION;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::copy::heartbeat_period;
-use carnax_metadata_state::{Command, Fence};
+use carnax_metadata_state::{Command, FeatureLevel, Fence};
 use carnax_object_store::ObjectStoreError;
 use carnax_platform::log_repeated;
 use carnax_rpc::standby::{FENCE, HEARTBEAT, STANDBY_REPORT, StandbyReport};
@@ -81,6 +81,8 @@ pub(crate) struct ReportDocument {
     pub(crate) format_version: u32,
     /// The cluster that it follows.
     pub(crate) cluster: ClusterId,
+    /// The highest feature level that the follower supports. None up to version 0.7.
+    pub(crate) level_max: Option<FeatureLevel>,
     #[serde(flatten)]
     pub(crate) report: StandbyReport,
 }
@@ -135,7 +137,7 @@ impl Backup {
             }
         };
         match reading.await {
-            Ok(own) => self.handle.findings().standby = own.map(|found| found.report),
+            Ok(own) => self.handle.findings().note_standby(own),
             Err(error) => log_repeated!(warn, %error, "failed to read the report of the standby, retrying"),
         }
     }

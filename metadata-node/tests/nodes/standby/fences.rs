@@ -50,7 +50,7 @@ async fn pair(nodes: usize) -> (TestCluster, TestCluster, Link) {
 }
 
 /// Leaves a closed fence, and a standby that is not promoted.
-async fn interrupt_promotion(link: &Link, east: &TestCluster, west: &TestCluster) {
+pub(super) async fn interrupt_promotion(link: &Link, east: &TestCluster, west: &TestCluster) {
     let promotion = link.promote(west, |_| ());
     let requested = async {
         while east.store.inner().head(FENCE).await.is_err() {

@@ -8,7 +8,7 @@ use carnax_core::object_key::INCARNATION;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
-use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_platform::rpc::CallError;
 use carnax_rpc::acl::{Operation, Resource};
@@ -108,14 +108,14 @@ impl ClusterConcern {
     }
 }
 
-/// The concerns of the leader, and the report of its standby. Without a leader that has the list, only those that follow from the status.
+/// The concerns of the leader, and the report of its standby. Without a leader, only those that follow from the status.
 pub(super) async fn concerns(
     client: &MetadataClient,
     caller: &Caller,
     status: &ClusterStatus,
     reaches_leader: bool,
 ) -> (Vec<ClusterConcern>, Option<StandbyReport>) {
-    let listed = if reaches_leader { list(client).await } else { Ok(None) };
+    let listed = if reaches_leader { list(client).await.map(Some) } else { Ok(None) };
     let failure = listed.as_ref().err().map(|reason| {
         ClusterConcern::own(
             "unknown",
@@ -176,16 +176,12 @@ pub(super) async fn probe_store(store: &dyn ObjectStore) -> Result<(), Problem> 
 
 /// Whether the leader says that the cluster is fenced.
 pub(crate) async fn is_fenced(client: &MetadataClient) -> bool {
-    let listed = list(client).await.ok().flatten().unwrap_or_default();
+    let listed = list(client).await.unwrap_or_default();
     listed.concerns.iter().any(|concern| concern.kind == Kind::Fenced.as_str())
 }
 
-/// `None` if the leader has an earlier version.
-async fn list(client: &MetadataClient) -> Result<Option<ConcernList>, String> {
+async fn list(client: &MetadataClient) -> Result<ConcernList, String> {
     let answer = tokio::time::timeout(LIST_TIMEOUT, client.idempotent_command(ListConcerns {})).await;
-    match answer.map_err(|_| format!("timeout after {LIST_TIMEOUT:?}"))?.map_err(CommandError::into_problem) {
-        Ok(list) => Ok(Some(list)),
-        Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(None),
-        Err(problem) => Err(problem.detail),
-    }
+    let answer = answer.map_err(|_| format!("timeout after {LIST_TIMEOUT:?}"))?;
+    answer.map_err(|error| error.into_problem().detail)
 }

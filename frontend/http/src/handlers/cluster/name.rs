@@ -12,7 +12,7 @@ use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_services::Services;
 use carnax_object_store::ObjectStoreUrl;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{ClusterStatus, DescribeName, level};
+use carnax_rpc::{ClusterStatus, DescribeName};
 use serde::Serialize;
 
 use crate::problem::Failure;
@@ -56,9 +56,6 @@ pub(super) async fn shown_to(caller: &Caller, services: &Services, status: &Clus
 
 /// Asks the node that sent the status, so that a cluster without a leader keeps its name.
 async fn chosen(client: &MetadataClient, status: &ClusterStatus) -> Option<String> {
-    if status.feature_level < Some(level::V0_7) {
-        return None;
-    }
     let node = status.nodes.iter().find(|node| status.answered_by == Some(node.node))?;
     let answer = tokio::time::timeout(TIMEOUT, client.query_node(&node.address, DescribeName {})).await;
     answer.ok()?.ok()?.name

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::{
     CheckpointState, ClusterStatus, DescribeCluster, NodeChecksum, NodeStatus, StateCheckpoint,
-    StateChecksum, StateComparison, level,
+    StateChecksum, StateComparison,
 };
 use futures::future::join_all;
 use tokio::time::Instant;
@@ -24,15 +23,8 @@ pub(super) async fn compare(
     client: &MetadataClient,
     status: &ClusterStatus,
 ) -> Result<StateComparison, Problem> {
-    check_versions(status)?;
-    let checkpoint = client.idempotent_command(CheckpointState {}).await.map_err(CommandError::into_problem);
-    let StateCheckpoint { applied } = checkpoint.map_err(|problem| match problem.code {
-        ErrorCode::RouteNotFound => {
-            let detail = "state checksums not supported by the version of the metadata leader";
-            Problem::new(ErrorCode::Conflict, detail)
-        }
-        _ => problem,
-    })?;
+    let StateCheckpoint { applied } =
+        client.idempotent_command(CheckpointState {}).await.map_err(CommandError::into_problem)?;
     let deadline = Instant::now() + TIMEOUT;
     let checksums = status.nodes.iter().map(async |node| NodeChecksum {
         node: node.node,
@@ -41,27 +33,7 @@ pub(super) async fn compare(
     Ok(StateComparison::new(applied, join_all(checksums).await))
 }
 
-/// The checkpoint of a leader of version 0.4 can lose jobs, and any node may lead by the time the call arrives.
-fn check_versions(status: &ClusterStatus) -> Result<(), Problem> {
-    if let Some(old) = status.nodes.iter().find(|node| node.feature_level_max == Some(level::V0_4)) {
-        let detail = format!(
-            "state checksums can lose jobs while metadata node {} runs version 0.4: upgrade it first",
-            old.node
-        );
-        return Err(Problem::new(ErrorCode::Conflict, detail));
-    }
-    // Only the leader hears from all nodes.
-    if status.feature_level <= Some(level::V0_4) && status.answered_by != status.leader {
-        return Err(Problem::new(
-            ErrorCode::NoQuorum,
-            "state checksums need the metadata leader, which has not answered",
-        ));
-    }
-    Ok(())
-}
-
-/// Polls one node until its checksum is available. Returns `None` at once if the node fails or does not support
-/// checksums.
+/// Polls one node until its checksum is available. Returns `None` at once if the node fails.
 async fn checksum(
     client: &MetadataClient,
     node: &NodeStatus,
