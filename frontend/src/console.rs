@@ -54,6 +54,9 @@ pub(crate) const ASSETS: &[Asset] = assets! {
         "access/fields.js" SCRIPT;
         "access/sections.js" SCRIPT;
         "access/users.js" SCRIPT;
+        "actions/action.js" SCRIPT;
+        "actions/double-press.js" SCRIPT;
+        "actions/result.js" SCRIPT;
         "jobs/actions.js" SCRIPT;
         "jobs/clear.js" SCRIPT;
         "jobs/columns.js" SCRIPT;
@@ -75,6 +78,7 @@ pub(crate) const ASSETS: &[Asset] = assets! {
         "values/difference.js" SCRIPT;
         "values/export.js" SCRIPT;
         "values/filter.js" SCRIPT;
+        "values/grammar.js" SCRIPT;
         "values/json.js" SCRIPT;
         "values/order.js" SCRIPT;
         "values/text.js" SCRIPT;
@@ -82,7 +86,9 @@ pub(crate) const ASSETS: &[Asset] = assets! {
         "values/words.js" SCRIPT;
         "views/activity.js" SCRIPT;
         "views/chart.js" SCRIPT;
+        "views/deleted.js" SCRIPT;
         "views/dialogs.js" SCRIPT;
+        "views/inputs.js" SCRIPT;
         "views/menu.js" SCRIPT;
         "views/mirrors.js" SCRIPT;
         "views/name.js" SCRIPT;
@@ -96,5 +102,6 @@ pub(crate) const ASSETS: &[Asset] = assets! {
         "views/sign-in.js" SCRIPT;
         "views/tables.js" SCRIPT;
         "views/transactions.js" SCRIPT;
+        "views/visibility.js" SCRIPT;
     }
 };

@@ -227,7 +227,7 @@ def purge_and_reset(queue: Queue, page: Page) -> None:
     assert queue.server.call("GET", queue.path)["counts"]["waiting"] == 51
     page.fill({"Name of the queue": queue.name})
     page.click("Purge the queue")
-    page.expect(".success", "The queue was purged.")
+    page.expect(".success p:first-child", "The queue was purged.")
     queue.expect_counts(page)
     resets = [("the log start: run all jobs again", "cancelled", (54, 1)), ("the end: skip all jobs", "54 waiting", (0, 0))]
     for position, loss, counts in resets:
@@ -235,7 +235,7 @@ def purge_and_reset(queue: Queue, page: Page) -> None:
         page.fill({"New position": position, "Name of the queue": queue.name})
         page.expect_part(".removal", loss)
         page.click("Reset the queue")
-        page.expect(".success", "The queue was reset.")
+        page.expect(".success p:first-child", "The queue was reset.")
         queue.expect_counts(page, *counts)
 
 

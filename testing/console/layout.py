@@ -7,7 +7,7 @@ from page import LAPTOP, PHONE, Page
 LISTS = ["", "topics", "groups", "queues", "jobs", "tables", "schemas", "transactions", "mirrors", "cluster", "usage", "tokens", "users", "acls"]
 DETAILS = [
     *["topics/orders", "topics/orders/records", "groups/warehouse", "tables/payments", "schemas/orders-value", "explain", "disabled"],
-    *["queues/thumbnails", "queues/follow-ups/messages?state=scheduled", "jobs?q=user-1"],
+    *["queues/thumbnails", "queues/follow-ups/messages?state=scheduled", "jobs?q=user-1", "deleted-topics"],
     *(f"queues/emails/messages?state={state}" for state in ["waiting", "leased", "dead"]),
 ]
 DIALOGS = {

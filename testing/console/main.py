@@ -9,9 +9,11 @@ from collections.abc import Iterator
 
 import access
 import command_line
+import double_clicks
 import failures
 import jobs
 import layout
+import outcomes
 import overview
 from harness.browser import chromium
 from harness.network import Loopback
@@ -22,7 +24,9 @@ from page import Page
 
 PARTS = {
     "access": access.run,
+    "double-clicks": double_clicks.run,
     "jobs": jobs.run,
+    "outcomes": outcomes.run,
     "overview": overview.run,
     "layout": layout.run,
     "scan": jobs.continue_search,
@@ -63,6 +67,7 @@ def started(programs: pathlib.Path) -> Iterator[Server]:
         server.start()
         cleanup.callback(server.kill)
         server.http_address = printed(server, r"CARNAX_ENDPOINT=http://(\S+)\n")
+        server.kafka_address = printed(server, r"bootstrap.servers=(\S+)\n")
         server.wait_until_ready()
         yield server
 
@@ -71,7 +76,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     parser.add_argument("--only", action="append", choices=[*PARTS, *CLUSTER_PARTS], help="run this part; repeatable")
-    parser.add_argument("--pictures", type=pathlib.Path, help="folder for a picture of each page of the parts layout and failures")
+    parser.add_argument("--pictures", type=pathlib.Path, help="folder for a picture of each page of the parts layout, outcomes and failures")
     arguments = parser.parse_args()
     programs = arguments.programs.resolve()
     for part in arguments.only or [*PARTS, *CLUSTER_PARTS]:

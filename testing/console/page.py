@@ -17,7 +17,8 @@ Element = dict[str, str]
 STEP_SECONDS = 60
 LAPTOP, PHONE = (1280, 800), (390, 844)
 AXE = pathlib.Path(__file__).parents[2] / os.environ.get("CARGO_TARGET_DIR", "target") / "ci-tools/axe/node_modules/axe-core/axe.min.js"
-TAB, ENTER = "\ue004", "\ue007"
+TAB, ENTER, SHIFT = "\ue004", "\ue007", "\ue008"
+WITH_SHIFT = 8
 TABS_MAX = 400
 # WebDriver needs a body, and `Browser.call` sends none for an empty one.
 NO_PARAMETERS = {"unused": None}
@@ -34,6 +35,7 @@ FIND = """
 # A response can move the control away from the pointer. Such a click must not reach another one.
 BEFORE_CLICK = """
     window.before = arguments[0].matches("a, [role=search] *") && { hash: location.hash, heading: document.querySelector("h1") };
+    if (document.querySelector(".outcome")) arguments[0].scrollIntoView({ block: "center" });
     window.aimed = arguments[0];
     window.stopMiss ??= (event) => {
         if (!aimed || aimed.contains(event.target)) return void (aimed = null);
@@ -42,6 +44,7 @@ BEFORE_CLICK = """
     };
     addEventListener("click", stopMiss, true);
 """
+IS_EARLIER = "return document.activeElement.compareDocumentPosition(arguments[0]) & Node.DOCUMENT_POSITION_PRECEDING"
 IS_REPLACED = "return !before || location.hash === before.hash || !before.heading.isConnected"
 RUN_AXE = """
     return axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violations
@@ -55,6 +58,10 @@ WATCH_FOCUS = """
     window.unreached = new Set([...controls].filter((it) => it.checkVisibility() && !it.disabled));
     unreached.delete(document.activeElement);
     for (const control of unreached) control.addEventListener("focus", () => unreached.delete(control));
+"""
+UNLIMITED = """
+    const fields = [...document.querySelectorAll("input:not([type=checkbox]), textarea")];
+    return fields.filter((it) => !it.max && !it.title.startsWith("At most")).map((it) => it.outerHTML);
 """
 UNREACHED = "return [...unreached].filter((it) => it.checkVisibility()).map((it) => it.outerHTML)"
 
@@ -138,12 +145,24 @@ class Page:
         self.browser.call("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
 
     def press_on(self, label: str) -> None:
-        """As `click`, with the keyboard only."""
-        element = self.find(label, "a, button")
+        """As `click`, with the keyboard only. The console would ignore an Enter that directly follows another."""
+        self.tab_to(label, "a, button, summary")
+        self.press(SHIFT + ENTER)
+
+    def type_into(self, label: str, text: str) -> None:
+        """As `fill`, with the keyboard only."""
+        self.tab_to(label, "input, textarea")
+        self.run("document.activeElement.select()")
+        self.press(text)
+
+    def tab_to(self, label: str, selector: str) -> None:
+        element = self.find(label, selector)
         for _ in range(TABS_MAX):
             if self.run("return arguments[0] === document.activeElement", element):
-                return self.press(ENTER)
-            self.press(TAB)
+                return
+            is_earlier = self.run(IS_EARLIER, element)
+            for kind in ["rawKeyDown", "keyUp"]:
+                self.devtools("Input.dispatchKeyEvent", type=kind, key="Tab", windowsVirtualKeyCode=9, modifiers=WITH_SHIFT if is_earlier else 0)
         raise AssertionError(f"the tab key does not reach {label!r}")
 
     def set_time(self, label: str, millis: int) -> None:
@@ -152,7 +171,8 @@ class Page:
             const local = new Date(arguments[1] - new Date(arguments[1]).getTimezoneOffset() * 60_000);
             arguments[0].value = local.toISOString().slice(0, 19);
         """
-        self.run(script, self.find(label, "input"), millis)
+        zone = self.run("return Intl.DateTimeFormat().resolvedOptions().timeZone")
+        self.run(script, self.find(f"{label} ({zone})", "input"), millis)
 
     def find(self, label: str, selector: str) -> Element:
         return dict(self.wait_for(f"the control {label!r}", lambda: self.run(FIND, label, selector)))
@@ -187,6 +207,9 @@ class Page:
         if not self.run("return 'axe' in window"):
             self.run(AXE.read_text())
         assert not (violations := self.run(RUN_AXE)), (self.run("return location.hash"), violations)
+
+    def check_limits(self) -> None:
+        assert not (unlimited := self.run(UNLIMITED)), unlimited
 
     def check_keyboard(self) -> None:
         self.run(WATCH_FOCUS)

@@ -119,6 +119,21 @@ async fn no_file_creates_html_or_code_from_text() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_the_action_component_can_send_a_change() {
+    let frontend = start().await;
+    let mut importers = Vec::new();
+    for (path, response) in files(&frontend).await {
+        let imports_change =
+            |line: &str| line.ends_with("/api.js\";") && line.split([' ', ',']).any(|name| name == "change");
+        if text(&response).lines().any(imports_change) {
+            importers.push(path);
+        }
+    }
+    assert_eq!(importers, ["/console/actions/action.js"]);
+    frontend.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn files_in_the_browser_cache_are_not_sent_again() {
     let frontend = start().await;
     let mut tags = BTreeSet::new();

@@ -12,14 +12,15 @@ const LINE_LENGTH_MAX = 128 * 1024 * 1024;
 /** An error response of the server. */
 export class Problem extends Error {
   constructor(status, document, requestId) {
-    super(document.detail ?? document.message ?? document.title ?? `request failed with status ${status}`);
+    super(document.detail ?? document.message ?? document.error?.message ?? document.title ?? `request failed with status ${status}`);
     this.name = "Problem";
     this.status = status;
     this.code = document.code ?? document.error_code;
     this.reason = document.reason;
     this.detail = this.message;
     this.retryable = document.retryable ?? status >= 500;
-    this.sideEffects = document.side_effects;
+    // A gateway's own page does not say what has become of the request.
+    this.sideEffects = document.side_effects ?? (status >= 500 ? "possible" : "none");
     this.requestId = document.request_id ?? requestId;
   }
 }
@@ -65,7 +66,7 @@ export function signOut() {
 /** Gets a token from the identity provider, for a code or a refresh token. */
 export async function logIn(body) {
   const before = token();
-  const login = await call("POST", LOGIN, { body });
+  const login = await read("POST", LOGIN, { body });
   // The user may have signed out in the meantime.
   if (token() !== before) return;
   signIn(login.token);
@@ -98,10 +99,26 @@ export function path(parts, query) {
 }
 
 export function get(parts, query, signal) {
-  return call("GET", path(parts, query), { signal });
+  return read("GET", path(parts, query), { signal });
 }
 
-export async function call(method, target, { body, headers, signal } = {}) {
+/** Sends a request that changes nothing, and returns its document. */
+export async function read(method, target, options = {}) {
+  return (await call(method, target, options)).body;
+}
+
+/**
+ * Sends a change, which leaving the page does not abort. Only `actions/action.js` imports this.
+ * @param {string} method
+ * @param {string} target
+ * @param {{ body?: unknown, headers?: Record<string, string> }} [options]
+ * @returns {Promise<{ status: number, body: any }>}
+ */
+export function change(method, target, { body, headers } = {}) {
+  return call(method, target, { body, headers });
+}
+
+async function call(method, target, { body, headers, signal }) {
   const sent = { accept: "application/json", ...headers };
   if (body !== undefined) sent["content-type"] = "application/json";
   const timeout = AbortSignal.timeout(TIMEOUT);
@@ -111,9 +128,8 @@ export async function call(method, target, { body, headers, signal } = {}) {
     signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
     pageSignal: signal,
   });
-  if (response.status === 204) return null;
   try {
-    return await response.json();
+    return { status: response.status, body: response.status === 204 ? null : await response.json() };
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new Unreachable("invalid response from the server");

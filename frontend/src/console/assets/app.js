@@ -5,9 +5,10 @@ import { disabled } from "./access/disabled.js";
 import { explain } from "./access/explain.js";
 import { accessSections, isAboutAccess } from "./access/sections.js";
 import { users } from "./access/users.js";
+import { ignoreDoublePresses } from "./actions/double-press.js";
 import { get, onBackupPending, onUnauthorized, signOut, token } from "./api.js";
-import { announce, dialog, failure, h } from "./dom.js";
 import { cluster } from "./cluster.js";
+import { announce, dialog, failure, h } from "./dom.js";
 import { group, groups } from "./groups.js";
 import { jobList } from "./jobs/list.js";
 import { jobPage } from "./jobs/message.js";
@@ -21,6 +22,7 @@ import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 import { usage } from "./usage.js";
 import { visibleText } from "./values/text.js";
+import { deletedTopics } from "./views/deleted.js";
 import { markHealth, markSection } from "./views/menu.js";
 import { mirror, mirrors } from "./views/mirrors.js";
 import { readName, showName, showTitle } from "./views/name.js";
@@ -39,6 +41,7 @@ const PAGES = [
   [["topics"], "Topics", topics],
   [["topics", "*"], "Topic", topic],
   [["topics", "*", "records"], "Records of", records],
+  [["deleted-topics"], "Deleted topics", deletedTopics],
   [["groups"], "Groups", groups],
   [["groups", "*"], "Group", group],
   [["queues"], "Queues", queues],
@@ -95,7 +98,7 @@ async function show({ first } = {}) {
   const heading = h("h1", { tabindex: "-1" }, title, name && found ? [" ", h("span", { class: "name" }, name)] : null);
   showTitle([title, found ? name : null].filter(Boolean).join(" "));
   readName(signal);
-  markSection(isAboutAccess(parts[0]) ? "tokens" : (parts[0] ?? ""));
+  markSection(isAboutAccess(parts[0]) ? "tokens" : (parts[0] ?? "").replace("deleted-", ""));
   showUser(signal);
   main.append(heading);
   if (!first) {
@@ -159,5 +162,6 @@ document.getElementById("sign-out").addEventListener("click", () => {
   announce("You are signed out.");
   show();
 });
+ignoreDoublePresses();
 listen(document.getElementById("help"));
 completeSignIn().then(() => show({ first: true }), askForToken);

@@ -1,11 +1,12 @@
 // The health, the requests, the metadata nodes, the frontends and the maintenance jobs of the cluster.
 
 import { get } from "./api.js";
-import { Table, definitions, failure, h, loadInto, repeat } from "./dom.js";
+import { Table, definitions, h, loadInto, repeat } from "./dom.js";
 import { bytes, count, duration, time } from "./format.js";
 import { readHealth } from "./notices.js";
 import { flagIf } from "./values/words.js";
 import { Activity } from "./views/activity.js";
+import { staleFailure } from "./views/refresh.js";
 
 const REFRESH_INTERVAL = 2_000;
 // After this time, the leader reports a node as unreachable.
@@ -29,6 +30,7 @@ export async function cluster({ main, signal }) {
     if (listed) frontends.update(listed.frontends.map((frontend, position) => ({ ...frontend, position })));
   };
   let loading = null;
+  let updated = 0;
   await repeat(REFRESH_INTERVAL, signal, async () => {
     const status = await readHealth(health, signal);
     // A slow list must not delay the next reading of the health.
@@ -46,12 +48,13 @@ export async function cluster({ main, signal }) {
     ]));
     nodes.update(metadata.nodes.map((node) => ({ ...node, isLeader: node.node === metadata.leader })));
     below.hidden = false;
+    updated = Date.now();
     if (metadata.leader === null) activity.explain("Not available without a leader.");
     else activity.update(signal);
   }, (error) => {
     if (error) health.replaceChildren();
     if (error) activity.explain("Not available at present.");
-    problem.replaceChildren(...(error ? [failure(error)] : []));
+    problem.replaceChildren(...(error ? [staleFailure(error, updated)] : []));
   });
 }
 

@@ -33,6 +33,9 @@ export function announce(text) {
 
 let ids = 0;
 
+/** Pause after a failed refresh. It does not grow, so that a page recovers soon after its server. */
+const RETRY_INTERVAL = 3_000;
+
 /** A form field with its label and an optional hint. */
 export function field(label, input, hint) {
   ids += 1;
@@ -40,18 +43,6 @@ export function field(label, input, hint) {
   const hintElement = hint ? h("small", { id: `${input.id}-hint` }, hint) : null;
   if (hintElement) input.setAttribute("aria-describedby", hintElement.id);
   return h("div", { class: "field" }, h("label", { for: input.id }, label), input, hintElement);
-}
-
-/** The form that filters a list by a part of the names. */
-export function nameFilter(section, contains) {
-  const input = h("input", { type: "search", value: contains, autocomplete: "off", spellcheck: "false" });
-  const form = h("form", { class: "row", role: "search" }, field("Name contains", input), h("button", null, "Find"));
-  form.addEventListener("submit", (event) => {
-    event.preventDefault();
-    const text = input.value.trim();
-    location.hash = text ? `#/${section}?${new URLSearchParams({ contains: text })}` : `#/${section}`;
-  });
-  return form;
 }
 
 export function checkbox(label, input) {
@@ -69,12 +60,14 @@ export function options(pairs, selected) {
  * It can have a class as `kind`, a function or `false` as `sort`, and `untitled` to show its title only to screen readers.
  */
 export class Table {
+  /** @param {string | (() => Promise<string>)} empty is shown if there are no rows */
   constructor(caption, columns, key, empty = "No entries.") {
     this.columns = columns;
     this.key = key;
     this.rows = new Map();
     this.body = h("tbody");
-    this.placeholder = h("p", { class: "empty", hidden: true }, empty);
+    this.empty = empty;
+    this.placeholder = h("p", { class: "empty", hidden: true });
     const heads = columns.map((column) => this.#createHead(column));
     this.table = h("table", null, h("caption", { class: "hidden" }, caption), h("thead", null, h("tr", null, heads)), this.body);
     const scroller = h("div", { class: "scroller", role: "region", "aria-label": caption, tabindex: "0" }, this.table);
@@ -106,6 +99,13 @@ export class Table {
     }
     this.placeholder.hidden = rows.length > 0;
     this.scroller.hidden = rows.length === 0;
+    if (rows.length === 0) this.#explainEmptiness();
+  }
+
+  async #explainEmptiness() {
+    const { empty } = this;
+    const text = typeof empty === "function" ? await empty() : empty;
+    if (empty === this.empty) this.placeholder.textContent = text;
   }
 
   #createHead(column) {
@@ -116,7 +116,7 @@ export class Table {
       this.sort = (rows) => sorted(rows, column, isDescending);
       this.update(this.shown ?? []);
     };
-    const button = h("button", { type: "button", class: "sort", "aria-label": `Sort by ${column.title}`, click }, column.title);
+    const button = h("button", { type: "button", class: "sort", "data-repeats": true, "aria-label": `Sort by ${column.title}`, click }, column.title);
     const title = column.untitled ? h("span", { class: "hidden" }, column.title) : column.sort === false ? column.title : button;
     const head = h("th", { scope: "col", class: [column.number ? "number" : "", column.kind ?? ""].join(" ").trim() || null }, title);
     return head;
@@ -133,7 +133,8 @@ export class Table {
   #fill(element, row) {
     this.columns.forEach((column, index) => {
       const cell = element.children[index];
-      if (column.fixed && cell.hasChildNodes()) return;
+      // A new button would not know that its action is running.
+      if ((column.fixed && cell.hasChildNodes()) || cell.querySelector("[aria-busy]")) return;
       const content = column.cell(row);
       if (!(content instanceof Node)) {
         if (cell.firstElementChild || cell.textContent !== String(content)) cell.replaceChildren(...visible(String(content)));
@@ -156,45 +157,9 @@ export function failure(error) {
     "div",
     { class: "problem", role: "alert" },
     h("p", null, h("strong", null, "Error: "), detail ?? error.message ?? String(error)),
+    error.excerpt ? h("pre", { class: "excerpt", "aria-hidden": "true" }, error.excerpt) : null,
     shown ? h("p", { class: "trace" }, shown) : null,
   );
-}
-
-/** Shows the result of an action. */
-export class Outcome {
-  constructor() {
-    this.element = h("div", { class: "outcome" });
-  }
-
-  clear() {
-    this.element.replaceChildren();
-  }
-
-  failed(error) {
-    if (error.name !== "AbortError") this.element.replaceChildren(failure(error));
-  }
-
-  succeeded(text, ...more) {
-    announce(text);
-    this.element.replaceChildren(h("div", { class: "success" }, h("p", null, text), more));
-  }
-}
-
-/** Runs an action when a form is submitted; ignores further submissions while it runs. */
-export function onSubmit(form, outcome, action) {
-  form.addEventListener("submit", async (event) => {
-    event.preventDefault();
-    if (form.getAttribute("aria-busy") === "true") return;
-    form.setAttribute("aria-busy", "true");
-    outcome.clear();
-    try {
-      await action();
-    } catch (error) {
-      outcome.failed(error);
-    } finally {
-      form.removeAttribute("aria-busy");
-    }
-  });
 }
 
 /** Opens a dialog that is removed when it is closed. */
@@ -228,26 +193,26 @@ export function pause(millis, signal) {
 }
 
 /**
- * Runs a task now and then periodically until the page is left. It pauses while the page is hidden, backs off after failures, and ends
- * after a failure that is not retryable.
+ * Runs a task now and then periodically until the page is left. It pauses while the page is hidden, and ends after a failure that is
+ * not retryable.
  */
 export async function repeat(millis, signal, task, failed) {
-  let failures = 0;
+  let hasFailed = false;
   while (!signal.aborted) {
     try {
       if (!document.hidden) {
         await task();
-        if (failures > 0) failed(null);
-        failures = 0;
+        if (hasFailed) failed(null);
+        hasFailed = false;
       }
     } catch (error) {
       if (signal.aborted) return;
-      failures += 1;
+      hasFailed = true;
       failed(error);
       if (error.status >= 400 && error.status < 500 && !error.retryable) return;
     }
     try {
-      await pause(Math.min(millis * 2 ** Math.min(failures, 4), 30_000), signal);
+      await pause(hasFailed ? RETRY_INTERVAL : millis, signal);
     } catch {
       return;
     }

@@ -1,14 +1,16 @@
 // Groups with their members, offsets and lag.
 
 import { get } from "./api.js";
-import { resetButton } from "./reset.js";
-import { Table, definitions, failure, h, nameFilter, pageHref, repeat } from "./dom.js";
+import { Table, definitions, h, pageHref } from "./dom.js";
 import { count, ranges } from "./format.js";
+import { resetButton } from "./reset.js";
 import { flagIf, moment } from "./values/words.js";
 import { Chart, charts } from "./views/chart.js";
+import { nameFilter } from "./views/inputs.js";
 import { keepCurrent } from "./views/refresh.js";
+import { unlessHidden } from "./views/visibility.js";
 
-const REFRESH_INTERVAL = 2_000;
+const REFRESH_INTERVAL = 4_000;
 const PAGE_SIZE = 200;
 const OFFSET_PAGES_MAX = 20;
 // Consumers that choose their partitions themselves are not members, and usually have a small lag.
@@ -17,22 +19,15 @@ const LARGE_LAG = 1_000;
 export async function groups({ main, query, signal }) {
   const contains = query.get("contains") ?? "";
   const after = query.get("after");
-  const problem = h("div");
   const pages = h("p", { class: "pages" });
   const table = groupTable(contains ? "No matching groups." : "There are no groups yet. The first member creates a group.");
-  table.element.hidden = true;
-  main.append(nameFilter("groups", contains), problem, h("p", { class: "waiting" }, "Loading…"), table.element, pages);
-  await repeat(REFRESH_INTERVAL * 2, signal, async () => {
+  main.append(nameFilter("groups", contains));
+  await keepCurrent({ main, signal }, [table.element, pages], async () => {
     const page = await get(["groups"], { contains: contains || null, after, limit: PAGE_SIZE }, signal);
-    main.querySelector(".waiting")?.remove();
-    table.element.hidden = false;
     table.update(page.groups);
     const next = new URLSearchParams({ ...(contains ? { contains } : {}), after: page.next_after });
     pages.replaceChildren(...(page.next_after ? [h("a", { href: `#/groups?${next}` }, "Next page")] : []));
-  }, (error) => {
-    main.querySelector(".waiting")?.remove();
-    problem.replaceChildren(...(error ? [failure(error)] : []));
-  });
+  }, REFRESH_INTERVAL);
 }
 
 /** A table of groups with their lag, in all topics or in one. */
@@ -44,7 +39,7 @@ export function groupTable(empty, isForTopic = false) {
     { title: "Members", number: true, kind: "minor", cell: (group) => count(group.members) },
     ...(isForTopic ? [] : [offsets]),
     { title: isForTopic ? "Lag in this topic" : "Lag", number: true, cell: (group) => count(group.lag) },
-  ], (group) => group.group, empty);
+  ], (group) => group.group, unlessHidden("groups", empty));
 }
 
 /** A group that is far behind and has no members does not catch up. */

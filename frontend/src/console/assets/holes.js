@@ -8,14 +8,14 @@ import { get } from "./api.js";
  */
 
 /**
- * Describes a topic, and adds its `holes` to each partition. Older frontends report none.
+ * Describes a topic, and adds its `holes` to each partition.
  * @param {string} name
  * @param {AbortSignal} signal
  * @returns {Promise<any>}
  */
 export async function topicWithHoles(name, signal) {
   const topic = await get(["topics", name], { counts: true }, signal);
-  for (const bounds of topic.partition_offsets) bounds.holes = topic.counts?.[bounds.partition].holes ?? [];
+  for (const bounds of topic.partition_offsets) bounds.holes = topic.counts[bounds.partition].holes ?? [];
   return topic;
 }
 

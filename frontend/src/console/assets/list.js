@@ -6,7 +6,7 @@ import { excerpt, memorySize, open, preview } from "./record.js";
 import { fieldsOf, plainText } from "./values/json.js";
 
 export const ROWS_MAX = 500;
-const ROWS_BYTES_MAX = 16 * 1024 * 1024;
+export const ROWS_BYTES_MAX = 16 * 1024 * 1024;
 const COLUMNS_MAX = 40;
 
 /** The list of records. The oldest are removed when a limit is reached. */
@@ -34,13 +34,20 @@ export class List {
   setColumns(hasColumns) {
     this.hasColumns = hasColumns;
     this.fields = [];
-    this.#addFields(this.rows.map((row) => row.record));
+    this.#addFields(this.records);
     this.#redraw();
   }
 
-  /** The records from the oldest to the newest, and the fields that are columns. */
-  shown() {
-    return { records: this.rows.map((row) => row.record), fields: this.fields };
+  /** From the oldest to the newest. */
+  get records() {
+    return this.rows.map((row) => row.record);
+  }
+
+  /** The fields that are columns, and those that these records would add. */
+  fieldsWith(records) {
+    if (!this.hasColumns) return [];
+    const names = records.flatMap((record) => [...fieldsOf(record.value).keys()].slice(0, COLUMNS_MAX));
+    return [...new Set([...this.fields, ...names])].slice(0, COLUMNS_MAX);
   }
 
   get size() {
@@ -91,10 +98,8 @@ export class List {
 
   /** Returns whether the records need further columns. */
   #addFields(records) {
-    if (!this.hasColumns) return false;
     const before = this.fields.length;
-    const names = records.flatMap((record) => [...fieldsOf(record.value).keys()].slice(0, COLUMNS_MAX));
-    this.fields = [...new Set([...this.fields, ...names])].slice(0, COLUMNS_MAX);
+    this.fields = this.fieldsWith(records);
     return this.fields.length > before;
   }
 

@@ -87,7 +87,7 @@ export async function showNotices(heading, signal) {
     /** @type {{ name?: string, notices?: string[], healthy?: boolean }} */
     const { name, notices = [], healthy } = await response.json();
     // Without a leader, only this route still accepts the token.
-    showName(name);
+    if (name !== undefined) showName(name);
     if (response.status === 403) restrict();
     markHealth(healthy === false || response.status >= 500);
     heading.after(...notices.map(noticeCard));

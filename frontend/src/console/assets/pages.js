@@ -15,7 +15,7 @@ class Pages {
     Object.assign(this, { list, problem, form, signal, isBusy: false });
     this.reader = new Reader(form.name, partition);
     this.status = h("p", { class: "state" }, "Loading…");
-    const button = (text, load) => h("button", { type: "button", click: (event) => this.#turn(event.target, load) }, text);
+    const button = (text, load) => h("button", { type: "button", "data-repeats": true, click: (event) => this.#turn(event.target, load) }, text);
     this.first = button("First", () => this.reader.after(this.reader.starts, signal));
     this.earlier = button("Earlier", () => this.reader.before(this.page.starts, signal));
     this.later = button("Later", () => this.reader.after(this.page.ends, signal));

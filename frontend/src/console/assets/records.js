@@ -1,7 +1,7 @@
 // The records of a topic: live, page by page, or as the result of a search.
 
-import { announce, checkbox, failure, field, h, options } from "./dom.js";
 import { LAST } from "./cursor.js";
+import { announce, checkbox, failure, field, h, options } from "./dom.js";
 import { jobLinks } from "./jobs/message.js";
 import { List } from "./list.js";
 import { browse } from "./pages.js";
@@ -11,7 +11,9 @@ import { search } from "./search.js";
 import { follow } from "./tail.js";
 import { sections } from "./topic.js";
 import { exportButtons } from "./values/export.js";
-import { conditions } from "./values/filter.js";
+import { Filter } from "./values/filter.js";
+import { visibleText } from "./values/text.js";
+import { LIMITS, NUMBER_MAX, textInput, timeField, timeInput } from "./views/inputs.js";
 
 const COLUMNS = "carnax-columns";
 const STARTS = [
@@ -27,15 +29,21 @@ export async function records({ main, name, query, signal }) {
   const list = new List((record) => jobLinks(name, record, signal));
   const bar = h("div", { class: "bar" });
   const problem = h("div");
-  main.append(sections(name, "records"), produceForm(name, signal), form.element, problem, bar, listTools(name, list), list.element);
+  const remarks = h("p", { class: "remarks" });
+  // A search exports more records than the list shows.
+  const view = { name, list, bar, problem, remarks, form, exported: null };
+  const tools = listTools(name, list, () => view.exported ?? list.records);
+  main.append(sections(name, "records"), produceForm(name, signal), form.element, problem, bar, remarks, tools, list.element);
   let current = new AbortController();
-  const view = { name, list, bar, problem, form };
   /** Starts the mode that fits the form. With `page`, shows the page that begins or ends at these offsets. */
   view.start = async (page = null) => {
     current.abort(new DOMException("replaced by another view", "AbortError"));
     current = new AbortController();
     const either = AbortSignal.any([signal, current.signal]);
     problem.replaceChildren();
+    remarks.replaceChildren();
+    list.clear();
+    view.exported = null;
     let criteria;
     try {
       criteria = form.criteria();
@@ -45,10 +53,10 @@ export async function records({ main, name, query, signal }) {
       return;
     }
     const isLive = criteria.from === "last" || criteria.from === "latest";
-    list.clear();
     list.text = form.value.value;
     list.isNewestFirst = isLive;
-    const mode = page || (!isLive && !criteria.hasFilter) ? browse : isLive ? follow : search;
+    // Pages have all records, so a filter comes first.
+    const mode = !criteria.hasFilter && (page || !isLive) ? browse : isLive ? follow : search;
     try {
       await mode(view, { ...criteria, page }, either);
     } catch (error) {
@@ -67,14 +75,15 @@ export async function records({ main, name, query, signal }) {
   await view.start(offsets ? { starts: offsets.split(",").map(Number) } : null);
 }
 
-function listTools(name, list) {
+function listTools(name, list, exported) {
   list.setColumns(localStorage.getItem(COLUMNS) === "yes");
   const change = () => {
     localStorage.setItem(COLUMNS, columns.checked ? "yes" : "no");
     list.setColumns(columns.checked);
   };
   const columns = h("input", { type: "checkbox", checked: list.hasColumns, change });
-  return h("div", { class: "bar list-tools" }, checkbox("JSON fields as columns", columns), exportButtons(name, () => list.shown()));
+  const buttons = exportButtons(name, () => ({ records: exported(), fields: list.fieldsWith(exported()) }));
+  return h("div", { class: "bar list-tools" }, checkbox("JSON fields as columns", columns), buttons);
 }
 
 /** The search form, whose values are also part of the address. */
@@ -83,17 +92,17 @@ class Form {
     this.name = name;
     const given = query.get("from");
     const from = STARTS.some(([start]) => start === given) ? given : "last";
-    const text = (value, placeholder) => h("input", { autocomplete: "off", spellcheck: "false", placeholder, value: value ?? "" });
-    this.partition = h("input", { type: "number", min: "0", step: "1", placeholder: "all", value: query.get("partition") ?? "" });
+    const text = (value, placeholder) => textInput(LIMITS.search, { placeholder, value: value ?? "" });
+    this.partition = h("input", { type: "number", min: "0", max: "9999", step: "1", placeholder: "all", value: query.get("partition") ?? "" });
     this.from = h("select", { change: () => this.#updateFields() }, options(STARTS, from));
-    this.offset = h("input", { type: "number", min: "0", step: "1", value: query.get("offset") ?? "0" });
-    this.time = h("input", { type: "datetime-local", step: "1", value: query.get("time") ?? "" });
+    this.offset = h("input", { type: "number", min: "0", max: NUMBER_MAX, step: "1", value: query.get("offset") ?? "0" });
+    this.time = timeInput({ value: query.get("time") ?? "" });
     this.key = text(query.get("key"), "any");
     this.value = text(query.get("value"), "any text");
     this.where = text(query.get("where"), "delay>60, header:source=web");
     this.where.classList.add("wide");
     this.offsetField = field("Offset", this.offset);
-    this.timeField = field(`Time (${Intl.DateTimeFormat().resolvedOptions().timeZone})`, this.time);
+    this.timeField = timeField("Time", this.time);
     this.element = h(
       "form",
       { class: "row", role: "search", "aria-label": "Search records", autocomplete: "off" },
@@ -128,9 +137,12 @@ class Form {
   criteria() {
     const partition = this.partition.value === "" ? null : Number(this.partition.value);
     const hasFilter = this.key.value !== "" || this.value.value !== "" || this.where.value.trim() !== "";
-    const tests = [matcher(this.key.value, this.value.value), conditions(this.where.value)];
-    const matches = (record) => tests.every((test) => test(record));
-    return { from: this.from.value, offset: Number(this.offset.value), time: new Date(this.time.value).getTime(), partition, hasFilter, matches };
+    const hasKeyAndText = matcher(this.key.value, this.value.value);
+    const filter = new Filter(this.where.value);
+    // The filter comes first, because its remarks are about all records.
+    const matches = (record) => filter.matches(record) && hasKeyAndText(record);
+    const remarks = () => visibleText(filter.remarks().join(" "));
+    return { from: this.from.value, offset: Number(this.offset.value), time: new Date(this.time.value).getTime(), partition, hasFilter, matches, remarks };
   }
 
   /** The address of these records; with `offsets`, of the page that starts there. */

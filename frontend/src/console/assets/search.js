@@ -4,73 +4,100 @@ import { Problem } from "./api.js";
 import { Cursor } from "./cursor.js";
 import { announce, h } from "./dom.js";
 import { count, counted } from "./format.js";
-import { ROWS_MAX } from "./list.js";
+import { ROWS_BYTES_MAX, ROWS_MAX } from "./list.js";
+import { memorySize } from "./record.js";
 import { nextFrame } from "./tail.js";
 
 /** A search pauses after this many records, so that it does not read a large topic by accident. */
 const READ_MAX = 1_000_000;
 const DRAW_INTERVAL = 100;
+/** Further matches are only counted. */
+const KEPT_MAX = 10_000;
 
 export async function search(view, criteria, signal) {
   const { list, bar } = view;
-  const status = h("p", { class: "state" });
+  const status = h("p", { class: "state" }, "Searching the start position…");
+  bar.replaceChildren(status);
+  const cursor = await Cursor.find(view.name, criteria, signal);
+
+  const results = new Results(list);
+  view.exported = results.kept;
+  let state = "Searching…";
+  const show = (newState = state) => {
+    state = newState;
+    progress.value = cursor.progress();
+    const found = `${counted(results.found, "match", "matches")} in ${counted(results.read, "record", "records")}`;
+    status.textContent = `${state} ${found}, ${Math.floor(cursor.progress() * 100)} % searched.${results.extent}`;
+    view.remarks.textContent = criteria.remarks();
+    previous.hidden = next.hidden = results.kept.length <= ROWS_MAX;
+    previous.ariaDisabled = String(!results.canTurn(-1));
+    next.ariaDisabled = String(!results.canTurn(1));
+  };
+  const turn = (step) => {
+    results.turn(step);
+    show();
+    announce(status.textContent);
+  };
+  const [previous, next] = [["Previous matches", -1], ["Next matches", 1]].map(([text, step]) => h("button", { type: "button", click: () => turn(step) }, text));
   const progress = h("progress", { max: "1", value: "0", "aria-label": "Progress" });
   const button = h("button", { type: "button", "data-key": "p" }, "Stop");
-  bar.replaceChildren(status, progress, button);
-  status.textContent = "Searching the start position…";
-  const cursor = await Cursor.find(view.name, criteria, signal);
-  const results = new Results(list);
-  const show = (state) => {
-    progress.value = cursor.progress();
-    const found = `${counted(results.shown, "match", "matches")} in ${counted(results.read, "record", "records")}`;
-    const shown = list.dropped > 0 ? `; the last ${count(list.size)} are shown` : "";
-    status.textContent = `${state} ${found}, ${Math.floor(cursor.progress() * 100)} % searched${shown}.`;
-  };
+  bar.append(previous, next, progress, button);
+
   for (;;) {
     const stop = new AbortController();
     const halt = () => stop.abort();
     button.textContent = "Stop";
     button.addEventListener("click", halt, { once: true });
+    show("Searching…");
     const reason = await run(cursor, criteria.matches, results, show, AbortSignal.any([signal, stop.signal]));
     button.removeEventListener("click", halt);
     if (signal.aborted) return;
-    if (cursor.progress() >= 1 && results.waiting.length === 0) break;
+    if (cursor.progress() >= 1) break;
     show(reason);
     announce(status.textContent);
     button.textContent = "Continue";
     await clicked(button, signal);
     if (signal.aborted) return;
-    results.continue();
   }
   show("Search finished.");
   announce(status.textContent);
+  progress.remove();
   button.remove();
 }
 
-/** The matches, of which the list shows one page. */
+/** Counts all matches, and keeps the first ones for the export. The list shows one page of these. */
 class Results {
   constructor(list) {
-    Object.assign(this, { list, read: 0, shown: 0, onPage: 0, waiting: [] });
-  }
-
-  get isFull() {
-    return this.onPage >= ROWS_MAX;
+    Object.assign(this, { list, read: 0, found: 0, kept: [], bytes: 0, start: 0 });
   }
 
   add(matches) {
-    const fitting = matches.slice(0, ROWS_MAX - this.onPage);
-    this.waiting = matches.slice(fitting.length);
-    this.onPage += fitting.length;
-    this.shown += fitting.length;
-    this.list.add(fitting);
+    for (const match of matches) {
+      this.found += 1;
+      this.bytes += memorySize(match);
+      if (this.found === 1 || (this.found <= KEPT_MAX && this.bytes <= ROWS_BYTES_MAX)) this.kept.push(match);
+    }
+    this.list.add(this.kept.slice(this.start + this.list.size, this.start + ROWS_MAX));
   }
 
-  /** Starts another page if the list is full. */
-  continue() {
-    if (!this.isFull) return;
-    this.list.clear();
-    this.onPage = 0;
-    this.add(this.waiting);
+  canTurn(step) {
+    const start = this.start + step * ROWS_MAX;
+    return start >= 0 && start < this.kept.length;
+  }
+
+  turn(step) {
+    if (!this.canTurn(step)) return;
+    this.start += step * ROWS_MAX;
+    this.list.show(this.kept.slice(this.start, this.start + ROWS_MAX));
+  }
+
+  /** What the list and the export contain. */
+  get extent() {
+    const { found, start, list } = this;
+    if (found === 0) return "";
+    if (list.size === found) return " The list and the export have every match.";
+    const exported = this.kept.length === found ? `all ${count(found)}` : `the first ${count(this.kept.length)}; for others, narrow the search or start later`;
+    return ` The list has matches ${count(start + 1)} to ${count(start + list.size)}, and the export has ${exported}.`;
   }
 }
 
@@ -78,18 +105,15 @@ class Results {
 async function run(cursor, matches, results, show, signal) {
   const readBefore = results.read;
   let drawn = 0;
-  const isFull = () => `Paused after ${count(results.onPage)} matches.`;
-  if (results.isFull) return isFull();
   if (cursor.progress() >= 1) return "";
   try {
     for await (const records of cursor.read(signal)) {
       results.read += records.length;
       results.add(records.filter(matches));
-      if (results.isFull) return isFull();
       if (cursor.progress() >= 1) return "";
       if (results.read - readBefore >= READ_MAX) return `Paused after ${count(results.read - readBefore)} records.`;
       if (performance.now() - drawn > DRAW_INTERVAL) {
-        show("Searching…");
+        show();
         await nextFrame(signal);
         drawn = performance.now();
       }

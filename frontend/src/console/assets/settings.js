@@ -1,33 +1,31 @@
-// Changes the configuration of a topic, and deletes topics.
+// Changes the configuration of a topic.
 
-import { call, get, path } from "./api.js";
-import { Outcome, announce, dialog, field, h, onSubmit } from "./dom.js";
-import { settingInput, withCode } from "./values/words.js";
-import { ask } from "./views/dialogs.js";
+import { actionButton, ask, onSubmit } from "./actions/action.js";
+import { get, path } from "./api.js";
+import { dialog, field, h } from "./dom.js";
+import { settingInput } from "./values/words.js";
+import { askToDelete } from "./views/deleted.js";
+import { LIMITS, textInput } from "./views/inputs.js";
 import { dryRun, removal } from "./views/removal.js";
 import { ROWS_OUTLIVE } from "./views/tables.js";
 
-/** The buttons that open the dialogs; `changed` is called after a change. */
-export function topicActions(name, signal, changed) {
-  const button = (text, open) => h("button", { type: "button", click: () => open().catch(() => {}) }, text);
-  return h("p", { class: "buttons" }, button("Edit the configuration", () => edit(name, changed)), button("Delete the topic", () => remove(name, signal)));
+const MODE_CHANGE = "The table keeps its rows and columns. In new rows, the columns of the earlier mode are null, until you rebuild the table.";
+
+/** The buttons that open the dialogs; `shown` returns the topic as the page shows it. */
+export function topicActions(shown, signal) {
+  return h(
+    "p",
+    { class: "buttons" },
+    actionButton("Edit the configuration", async () => edit(await get(["topics", shown().name], null, signal))),
+    h("button", { type: "button", click: () => askToDelete(shown(), signal) }, "Delete the topic"),
+  );
 }
 
-async function edit(name, changed) {
-  const outcome = new Outcome();
-  const content = h("div");
-  const shown = dialog(`Configuration of ${name}`, content, outcome.element);
-  let topic;
-  try {
-    topic = await get(["topics", name]);
-  } catch (error) {
-    outcome.failed(error);
-    return;
-  }
+function edit(topic) {
   const partitions = h("input", { type: "number", min: String(topic.partitions), max: "10000", required: true, value: String(topic.partitions) });
   const inputs = Object.entries(topic.config).map(([key, stored]) => {
     const value = settingInput(key, String(stored));
-    return [key, value, h("input", { autocomplete: "off", spellcheck: "false", value })];
+    return [key, value, textInput(LIMITS.setting, { value })];
   });
   const form = h(
     "form",
@@ -37,45 +35,31 @@ async function edit(name, changed) {
     h("div", { class: "fields" }, inputs.map(([key, , input]) => field(key, input, key === "table.mode" ? ROWS_OUTLIVE : null))),
     h("button", { class: "main" }, "Save"),
   );
-  onSubmit(form, outcome, async () => {
+  const shown = dialog(`Configuration of ${topic.name}`, form);
+  onSubmit(form, async (send) => {
     const edited = inputs.filter(([, value, input]) => input.value.trim() !== value);
     const body = { config: Object.fromEntries(edited.map(([key, , input]) => [key, input.value.trim() || null])) };
     if (Number(partitions.value) !== topic.partitions) body.partitions = Number(partitions.value);
-    const save = () => call("PATCH", path(["topics", name]), { body, headers: { "carnax-topic-id": topic.topic_id } });
-    const counting = dryRun({ method: "PATCH", parts: ["topics", name], body });
+    const names = [...(body.partitions ? ["partitions"] : []), ...Object.keys(body.config)];
+    if (names.length === 0) return { text: "Nothing was changed.", isUnexpected: true };
+
+    const request = { method: "PATCH", parts: ["topics", topic.name], body, headers: { "carnax-topic-id": topic.topic_id } };
+    const save = async (send) => {
+      await send(request.method, path(request.parts), request);
+      shown.close();
+      return { text: `The configuration was saved: ${names.join(", ")}.` };
+    };
+    const counting = dryRun(request);
     // The request itself reports an invalid value. After another failure, the user decides without counts.
     const isHarmless = await counting.then(({ removes }) => Object.values(removes).every((number) => number === 0), (error) => error.code === "invalid_value");
-    if (isHarmless) await save();
-    else if (!(await ask({ title: "Save a change that can remove data?", content: [removal(counting)], button: "Save and remove", action: save }))) return;
-    shown.close();
-    announce("Configuration saved.");
-    changed();
-  });
-  content.append(form);
-  partitions.focus();
-}
+    const changesMode = [topic.config["table.mode"], body.config["table.mode"]].every((mode) => mode && mode !== "off");
+    // Closing the dialog withdraws the change.
+    if (!shown.open) return;
+    if (isHarmless && !changesMode) return save(send);
 
-async function remove(name, signal) {
-  const outcome = new Outcome();
-  const input = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
-  const button = h("button", { class: "danger" }, "Delete the topic and its records");
-  const form = h(
-    "form",
-    { autocomplete: "off" },
-    h("p", null, "All records of ", h("strong", { class: "name" }, name), ", its table, and the offsets that groups have committed for it are deleted."),
-    removal(dryRun({ method: "DELETE", parts: ["topics", name] })),
-    h("p", null, withCode("`carnax topic undelete` brings them back only within `topic.undelete.ms`: by default 24 hours, but 0 in upgraded clusters.")),
-    field("Name of the topic", input, "Type the name to confirm."),
-    button,
-    outcome.element,
-  );
-  const shown = dialog("Delete the topic?", form);
-  onSubmit(form, outcome, async () => {
-    if (input.value.trim() !== name) throw new Error(`wrong name: type ${name} to delete this topic`);
-    await call("DELETE", path(["topics", name]));
-    shown.close();
-    if (!signal.aborted) location.hash = "#/topics";
-    announce(`Topic ${name} deleted.`);
+    const content = [changesMode ? h("p", null, MODE_CHANGE) : null, isHarmless ? null : removal(counting)];
+    if (isHarmless) ask({ title: "Change the mode of the table?", content, button: "Change the mode", run: save });
+    else ask({ title: "Save a change that can remove data?", content, button: "Save and remove", run: save });
   });
-  input.focus();
+  partitions.focus();
 }

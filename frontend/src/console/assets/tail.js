@@ -17,8 +17,8 @@ export async function follow(view, criteria, signal) {
 }
 
 class Tail {
-  constructor({ name, list, bar, problem, form, start }, criteria, signal) {
-    Object.assign(this, { name, list, problem, criteria, signal, read: 0, found: 0, isPaused: false, state: "" });
+  constructor({ name, list, bar, problem, remarks, form, start }, criteria, signal) {
+    Object.assign(this, { name, list, problem, remarks, criteria, signal, read: 0, found: 0, isPaused: false, state: "" });
     this.status = h("p", { class: "state" });
     this.progress = h("progress", { max: "1", hidden: true, "aria-label": "Progress" });
     const earlier = h("button", { type: "button", click: () => start({ ends: this.#firstOffsets() }) }, "Earlier records");
@@ -80,6 +80,7 @@ class Tail {
     this.found += matching.length;
     this.list.add(matching);
     this.problem.replaceChildren();
+    this.remarks.textContent = this.criteria.remarks();
     const progress = this.cursor.progress();
     this.progress.hidden = progress >= 1;
     this.progress.value = progress;
@@ -89,7 +90,7 @@ class Tail {
   show(state) {
     this.state = state;
     const records = this.criteria.hasFilter ? `${count(this.found)} of ${counted(this.read, "record", "records")} match` : counted(this.read, "record", "records");
-    const shown = this.list.dropped > 0 ? `; the last ${count(this.list.size)} are shown` : "";
+    const shown = this.list.dropped > 0 ? `; the list and the export have the last ${count(this.list.size)}` : "";
     const text = `${this.isPaused ? "Paused." : state} ${records}${shown}.`;
     if (this.status.textContent !== text) this.status.textContent = text;
   }

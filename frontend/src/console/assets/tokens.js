@@ -1,12 +1,16 @@
 // Lists, creates and revokes access tokens.
 
-import { call, get, path } from "./api.js";
-import { Outcome, Table, announce, checkbox, dialog, failure, field, h, onSubmit, options } from "./dom.js";
+import { ask, onSubmit } from "./actions/action.js";
+import { get, path } from "./api.js";
+import { Table, checkbox, field, h, options } from "./dom.js";
 import { time } from "./format.js";
-import { copyText } from "./record.js";
+import { rowButton, showSecret } from "./views/dialogs.js";
+import { LIMITS, textInput } from "./views/inputs.js";
+import { snapshot } from "./views/refresh.js";
 
 const DAY = 86_400_000;
-const PAGES_MAX = 20;
+const GRANTS_MAX = 64;
+const LOCKOUT = "After that, no token can create tokens. Create another one in time, or one that never expires.";
 // The operations of each kind of resource.
 const OPERATIONS = {
   topics: ["read", "write", "create", "alter", "describe"],
@@ -16,38 +20,38 @@ const OPERATIONS = {
 };
 
 export async function tokens({ main, signal }) {
-  const problem = h("div");
   const waiting = h("p", { class: "waiting" }, "Loading…");
-  const table = new Table("Access tokens", columns((token) => revoke(token, load)), (token) => token.id, "There are no tokens: access is open to every client.");
-  table.element.hidden = true;
+  const table = new Table("Access tokens", columns(), (token) => token.id, "There are no tokens: access is open to every client.");
+  const warning = h("p", { class: "notice" });
+  let lastExpiry = 0;
   const load = async () => {
-    table.update(await all(signal));
-    table.element.hidden = false;
-    problem.replaceChildren();
+    const found = await all(signal);
+    table.update(found);
+    lastExpiry = found.filter(isAdministrator).reduce((last, token) => Math.max(last, token.expires ?? Infinity), 0);
+    warning.hidden = lastExpiry === 0 || lastExpiry === Infinity;
+    warning.textContent = warning.hidden ? "" : `The last administrator's token expires at ${time(lastExpiry)}. ${LOCKOUT}`;
   };
-  main.append(problem, waiting, table.element, createForm(load));
-  try {
-    await load();
-  } catch (error) {
-    if (!signal.aborted) problem.replaceChildren(failure(error));
-  } finally {
-    waiting.remove();
-  }
+  main.append(waiting);
+  const age = await snapshot(signal, load).finally(() => waiting.remove());
+  main.append(age, warning, table.element, createForm(() => lastExpiry));
+}
+
+function isAdministrator({ grants }) {
+  return grants.some(({ operations }) => operations.includes("admin"));
 }
 
 async function all(signal) {
   const found = [];
   let after = null;
-  for (let page = 0; page < PAGES_MAX; page += 1) {
+  do {
     const response = await get(["tokens"], { after }, signal);
     found.push(...response.tokens);
-    after = response.next_after ?? null;
-    if (after === null) break;
-  }
+    after = response.next_after;
+  } while (after);
   return found;
 }
 
-function columns(remove) {
+function columns() {
   return [
     { title: "Token", head: true, mono: true, cell: (token) => token.id },
     { title: "Description", kind: "prose", cell: (token) => token.description || "–" },
@@ -55,11 +59,7 @@ function columns(remove) {
     { title: "Created", cell: (token) => time(token.created) },
     { title: "Expires", cell: (token) => (token.expires ? time(token.expires) : "never") },
     { title: "Last used", cell: (token) => (token.last_used ? time(token.last_used) : "never") },
-    {
-      title: "Revoke",
-      fixed: true,
-      cell: (token) => h("button", { type: "button", "aria-label": `Revoke ${token.description || token.id}`, click: () => remove(token) }, "Revoke…"),
-    },
+    { title: "Revoke", fixed: true, cell: (token) => rowButton("Revoke…", `Revoke ${token.description || token.id}`, () => revoke(token)) },
   ];
 }
 
@@ -77,54 +77,70 @@ export function describe(grant) {
   return `${grant.operations.join(", ")} on ${on.join(" and ")}`;
 }
 
-function revoke(token, done) {
-  const outcome = new Outcome();
-  const form = h("form", null, h("button", { class: "danger" }, "Revoke"), outcome.element);
-  const shown = dialog(
-    "Revoke this token?",
-    h("p", null, "Requests with ", h("strong", null, token.description || token.id), " (", h("code", null, token.id), ") will be rejected within ten seconds. This cannot be undone."),
-    form,
-  );
-  onSubmit(form, outcome, async () => {
-    await call("DELETE", path(["tokens", token.id]));
-    shown.close();
-    announce("Token revoked.");
-    await done();
+function revoke(token) {
+  const name = token.description || token.id;
+  ask({
+    title: "Revoke this token?",
+    content: [h("p", null, "Requests with ", h("strong", null, name), " (", h("code", null, token.id), ") will be rejected within ten seconds. This cannot be undone.")],
+    button: "Revoke",
+    run: async (send) => {
+      await send("DELETE", path(["tokens", token.id]));
+      return { text: `The token ${name} was revoked.` };
+    },
   });
 }
 
-function createForm(done) {
-  const description = h("input", { autocomplete: "off", maxlength: "200" });
+/** `lastExpiry` returns until when the cluster has an administrator's token. */
+function createForm(lastExpiry) {
+  const description = textInput(LIMITS.note, { spellcheck: null });
   const expires = h("select", null, options([["", "never"], [DAY, "in a day"], [30 * DAY, "in 30 days"], [90 * DAY, "in 90 days"], [365 * DAY, "in a year"]].map(([value, text]) => [String(value), text]), String(90 * DAY)));
   const grants = h("div");
-  const add = () => grants.append(grantFields());
-  const outcome = new Outcome();
+  const warning = h("p", { class: "notice", role: "status" });
+  const update = () => {
+    const end = expires.value === "" ? Infinity : Date.now() + Number(expires.value);
+    const isAdmin = [...grants.querySelectorAll("[name=on]")].some(({ value }) => value === "everything");
+    warning.hidden = !isAdmin || end === Infinity || end <= lastExpiry();
+    warning.textContent = warning.hidden ? "" : `No other administrator's token outlasts this one, which expires ${expires.selectedOptions[0].text}. ${LOCKOUT}`;
+    more.hidden = grants.children.length >= GRANTS_MAX;
+    for (const button of grants.querySelectorAll("button")) button.hidden = grants.children.length === 1;
+  };
+  const remove = (fieldset) => {
+    fieldset.remove();
+    update();
+    more.focus();
+  };
+  const add = () => {
+    grants.append(grantFields(remove));
+    update();
+  };
+  const more = h("button", { type: "button", click: () => (add(), grants.lastChild.querySelector("select").focus()) }, "Add another permission");
   const form = h(
     "form",
-    { autocomplete: "off" },
+    { autocomplete: "off", change: update },
     h("div", { class: "fields" }, field("Description", description), field("Expires", expires)),
     grants,
-    h("p", { class: "buttons" }, h("button", { type: "button", click: add }, "Add another permission"), h("button", { class: "main" }, "Create the token")),
-    outcome.element,
+    warning,
+    h("p", { class: "buttons" }, more, h("button", { class: "main" }, "Create the token")),
   );
   add();
-  onSubmit(form, outcome, async () => {
+  onSubmit(form, async (send) => {
     const body = { description: description.value, grants: [...grants.children].map(read) };
     if (expires.value !== "") body.expires_in_ms = Number(expires.value);
-    const created = await call("POST", path(["tokens"]), { body });
+    const reminder = warning.hidden ? null : h("p", { class: "notice" }, warning.textContent);
+    const { body: created } = await send("POST", path(["tokens"]), { body });
     form.reset();
     grants.replaceChildren();
     add();
-    await showSecret(created);
-    await done();
+    // After the first token, the next request may require it, and the sign-in form would close the dialog.
+    return { text: `The token ${body.description || created.id} was created.`, reveal: () => showSecret("token", created.token, reminder) };
   });
   return h("details", { class: "card" }, h("summary", null, "Create a token"), form);
 }
 
-function grantFields() {
+function grantFields(remove) {
   const on = h("select", { name: "on" }, options([["topics", "topics"], ["groups", "groups"], ["cluster", "the cluster"], ["everything", "everything (administrator)"]], "topics"));
   const which = h("select", { name: "which" }, options([["prefix", "by name prefix"], ["name", "by exact name"]]));
-  const name = h("input", { name: "name", autocomplete: "off", spellcheck: "false" });
+  const name = textInput(LIMITS.name, { name: "name" });
   const boxes = h("div", { class: "ticks" });
   const whichField = field("Selection", which);
   const nameField = field("Name or prefix", name, "An empty prefix selects all.");
@@ -138,7 +154,9 @@ function grantFields() {
   };
   on.addEventListener("change", update);
   update();
-  return h("fieldset", null, h("legend", null, "Permission"), h("div", { class: "fields" }, field("Resource", on), whichField, nameField), boxes);
+  const button = h("button", { type: "button", click: () => remove(fieldset) }, "Remove this permission");
+  const fieldset = h("fieldset", null, h("legend", null, "Permission"), h("div", { class: "fields" }, field("Resource", on), whichField, nameField), boxes, button);
+  return fieldset;
 }
 
 function read(fieldset) {
@@ -149,24 +167,4 @@ function read(fieldset) {
   if (on === "everything") return { operations };
   if (on === "cluster") return { operations, cluster: true };
   return { operations, [on]: { [value("which")]: value("name").trim() } };
-}
-
-/**
- * Shows the secret, which the server does not store, until the dialog is closed. No request is sent meanwhile: after the first token was
- * created, the response may require one, and the sign-in form would close the dialog.
- */
-function showSecret(created) {
-  const secret = h("pre", { class: "secret", tabindex: "0", role: "group", "aria-label": "The token" }, created.token);
-  const shown = dialog(
-    "The new token",
-    h("p", null, "Copy the token now. It is not stored and cannot be shown again."),
-    secret,
-    h("p", { class: "buttons" }, h("button", { type: "button", class: "main", click: () => copyText(created.token, secret) }, "Copy")),
-  );
-  return new Promise((resolve) => {
-    shown.addEventListener("close", () => {
-      secret.replaceChildren();
-      resolve();
-    });
-  });
 }

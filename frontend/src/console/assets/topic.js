@@ -37,6 +37,7 @@ export async function topic({ main, name, signal }) {
   const recordChart = new Chart("Appended records", rate);
   const byteChart = new Chart("Growth", (value) => rate(value, "bytes"));
   const lagChart = new Chart("Largest lag of a group", count);
+  let topic;
   const content = [
     summary,
     charts(recordChart, byteChart, lagChart),
@@ -47,12 +48,11 @@ export async function topic({ main, name, signal }) {
     moreGroups,
     h("h2", null, "Configuration"),
     config.element,
-    // The periodic refresh reports failures.
-    topicActions(name, signal, () => refresh().catch(() => {})),
+    topicActions(() => topic, signal),
   ];
   main.append(sections(name, "overview"));
   const refresh = async () => {
-    const topic = await topicWithHoles(name, signal);
+    topic = await topicWithHoles(name, signal);
     const now = performance.now();
     const rows = topic.partition_offsets.map((row) => ({
       ...row,

@@ -1,9 +1,13 @@
 // Lists and creates topics.
 
-import { call, get, path } from "./api.js";
-import { Outcome, Table, failure, field, h, nameFilter, onSubmit, options, pageHref, repeat } from "./dom.js";
+import { onSubmit } from "./actions/action.js";
+import { get, path } from "./api.js";
+import { Table, field, h, options, pageHref } from "./dom.js";
 import { Rates, bytes, count, duration, rate } from "./format.js";
 import { Appends, countRecords, topicWithHoles } from "./holes.js";
+import { LIMITS, nameFilter, textInput } from "./views/inputs.js";
+import { keepCurrent } from "./views/refresh.js";
+import { unlessHidden } from "./views/visibility.js";
 
 const PAGE_SIZE = 25;
 const REFRESH_INTERVAL = 5_000;
@@ -16,29 +20,25 @@ export async function topics({ main, query, signal }) {
   const appends = new Appends();
   // The previous values are shown until the new ones are loaded.
   let known = new Map();
-  const problem = h("div");
-  const table = new Table("Topics", columns(), (topic) => topic.name, contains ? "No matching topics." : "There are no topics yet.");
+  const table = new Table("Topics", columns(), (topic) => topic.name, unlessHidden("topics", contains ? "No matching topics." : "There are no topics yet."));
   const pages = h("p", { class: "pages" });
   const create = createForm();
-  main.append(nameFilter("topics", contains), problem, h("p", { class: "waiting" }, "Loading…"), table.element, pages, create);
-  table.element.hidden = true;
-  await repeat(REFRESH_INTERVAL, signal, async () => {
+  const filter = nameFilter("topics", contains);
+  filter.append(h("a", { class: "aside", href: pageHref("deleted-topics") }, "Deleted topics"));
+  main.append(filter);
+  await keepCurrent({ main, signal }, [table.element, pages, create], async (reveal) => {
     const page = await get(["topics"], { contains: contains || null, after, limit: PAGE_SIZE }, signal);
-    main.querySelector(".waiting")?.remove();
-    table.element.hidden = false;
     create.open ||= page.topics.length === 0 && !contains;
     const rows = page.topics.map((topic) => ({ ...known.get(topic.name), ...topic }));
     table.update(rows);
     pages.replaceChildren(...links(contains, after, page.next_after));
+    reveal();
     await forEachParallel(rows, async (row) => {
       Object.assign(row, sums(await topicWithHoles(row.name, signal), rates, appends));
     });
     known = new Map(rows.map((row) => [row.name, row]));
     table.update(rows);
-  }, (error) => {
-    main.querySelector(".waiting")?.remove();
-    problem.replaceChildren(...(error ? [failure(error)] : []));
-  });
+  }, REFRESH_INTERVAL);
 }
 
 function sums(topic, rates, appends) {
@@ -95,11 +95,10 @@ function links(contains, after, next) {
 }
 
 function createForm() {
-  const name = h("input", { required: true, autocomplete: "off", spellcheck: "false", maxlength: "249", pattern: "[A-Za-z0-9._\\-]+" });
+  const name = textInput(LIMITS.name, { required: true, pattern: "[A-Za-z0-9._\\-]+" });
   const partitions = h("input", { type: "number", min: "1", max: "10000", value: "1", required: true });
   const policy = h("select", null, options([["delete", "delete old records"], ["compact", "keep the newest record of each key"], ["compact,delete", "both"]]));
-  const retention = h("input", { type: "number", min: "0", step: "any", placeholder: "7" });
-  const outcome = new Outcome();
+  const retention = h("input", { type: "number", min: "0", max: "1000000", step: "any", placeholder: "7" });
   const form = h(
     "form",
     { autocomplete: "off" },
@@ -112,16 +111,17 @@ function createForm() {
       field("Retention in days", retention, "Leave empty for the default of the cluster."),
     ),
     h("button", { class: "main" }, "Create the topic"),
-    outcome.element,
   );
-  onSubmit(form, outcome, async () => {
+  onSubmit(form, async (send) => {
     const config = {};
     if (policy.value !== "delete") config["cleanup.policy"] = policy.value;
     if (retention.value !== "") config["retention.ms"] = Math.round(Number(retention.value) * 86_400_000);
     const topic = name.value.trim();
-    await call("PUT", path(["topics", topic]), { body: { partitions: Number(partitions.value), config } });
-    outcome.succeeded(`Topic ${topic} created. `, h("a", { href: pageHref("topics", topic, "records") }, "View records"));
+    const { status } = await send("PUT", path(["topics", topic]), { body: { partitions: Number(partitions.value), config } });
+    const more = [h("a", { href: pageHref("topics", topic, "records") }, "View records")];
+    if (status !== 201) return { text: `The topic ${topic} already exists. Nothing was changed.`, isUnexpected: true, more };
     form.reset();
+    return { text: `The topic ${topic} was created.`, more };
   });
   return h("details", { class: "card" }, h("summary", null, "Create a topic"), form);
 }

@@ -1,51 +1,29 @@
 // Usage of the cluster and its estimated cost.
 
 import { get } from "./api.js";
-import { Table, definitions, failure, h, pageHref, repeat } from "./dom.js";
+import { Table, definitions, h, pageHref } from "./dom.js";
 import { bytes, count, money, time } from "./format.js";
+import { keepCurrent } from "./views/refresh.js";
 
 const REFRESH_INTERVAL = 10_000;
 
 export async function usage({ main, signal }) {
-  const problem = h("div");
-  const shown = h("div", null, h("p", { class: "waiting" }, "Loading…"));
+  const shown = h("div");
   const topics = new Table("Topics", columns("Topic", (row) => h("a", { href: pageHref("topics", row.topic) }, row.topic)), (row) => row.topic);
   const tokens = new Table("Tokens", columns("Token", (row) => row.token), (row) => row.token);
-  const tables = h("div", { hidden: true }, h("h2", null, "Topics"), topics.element, h("h2", null, "Tokens"), tokens.element);
-  main.append(problem, shown, tables);
-  await repeat(REFRESH_INTERVAL, signal, async () => {
-    try {
-      const response = await get(["usage"], null, signal);
-      const small = await smallAppends(signal);
-      const smallCosts = new Map(small.topics.map((row) => [row.topic, row.cost]));
-      shown.replaceChildren(totals(response, small.total));
-      topics.update((response.topics ?? []).map((row) => ({ ...row, small: smallCosts.get(row.topic) })));
-      tokens.update(response.tokens ?? []);
-      tables.hidden = false;
-    } catch (error) {
-      if (error.status !== 404) throw error;
-      tables.hidden = true;
-      shown.replaceChildren(h("p", { class: "empty" }, "Usage is not available in this cluster."));
-    }
-  }, (error) => {
-    shown.querySelector(".waiting")?.remove();
-    problem.replaceChildren(...(error ? [failure(error)] : []));
-  });
-}
-
-/** Clusters below feature level 16 do not count small appends. */
-async function smallAppends(signal) {
-  try {
-    return await get(["usage", "small-appends"], null, signal);
-  } catch (error) {
-    if (error.status !== 404 && error.code !== "feature_level_too_low") throw error;
-    return { topics: [] };
-  }
+  await keepCurrent({ main, signal }, [shown, h("h2", null, "Topics"), topics.element, h("h2", null, "Tokens"), tokens.element], async () => {
+    const response = await get(["usage"], null, signal);
+    const small = await get(["usage", "small-appends"], null, signal);
+    const smallCosts = new Map(small.topics.map((row) => [row.topic, row.cost]));
+    shown.replaceChildren(totals(response, small.total));
+    topics.update((response.topics ?? []).map((row) => ({ ...row, small: smallCosts.get(row.topic) })));
+    tokens.update(response.tokens ?? []);
+  }, REFRESH_INTERVAL);
 }
 
 function totals({ month, log_time: until, traffic = {}, object_store_requests: sent = {}, stored_bytes: stored, dead_bytes: dead, cost = {} }, small) {
   const { requests_dollars: requests, storage_dollars_per_month: storage } = cost;
-  const total = (requests ?? 0) + (storage ?? 0) + (small?.dollars ?? 0);
+  const total = (requests ?? 0) + (storage ?? 0) + small.dollars;
   return h(
     "div",
     null,
@@ -53,7 +31,7 @@ function totals({ month, log_time: until, traffic = {}, object_store_requests: s
     definitions([
       ["Requests this month", money(requests)],
       ["Storage per month", money(storage)],
-      ...(small?.bytes ? [["Small appends this month", `${money(small.dollars)}; batches of 1 MiB would save ${money(small.saving_dollars)}`]] : []),
+      ...(small.bytes ? [["Small appends this month", `${money(small.dollars)}; batches of 1 MiB would save ${money(small.saving_dollars)}`]] : []),
       ["Total", h("strong", null, money(total))],
       ["Stored", bytes(stored)],
       ["To be deleted", bytes(dead)],

@@ -54,7 +54,8 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
         reset_offsets(&browser).await?;
         browse_and_search(&browser, &topic).await?;
         delete_topic(&browser, &topic, &group).await?;
-        deleted.extend([format!("/v1/topics/{topic}"), format!("/v1/groups?topic={topic}&limit=200")]);
+        deleted.push(format!("/v1/topics/{topic}?counts=true"));
+        deleted.push(format!("/v1/groups?topic={topic}&limit=200"));
     }
     report.add("a topic was created, a record with HTML is shown as text, and the lag of a group is updated");
     report.add("offsets were reset, old records were found, and the topic was deleted");
@@ -172,9 +173,9 @@ async fn check_lag(browser: &Browser, api: &Api, topic: &str, group: &str) -> Re
 async fn reset_offsets(browser: &Browser) -> Result<()> {
     press_button(browser, "Reset the offsets").await?;
     press_button(browser, "Preview").await?;
-    let script = "return document.activeElement.textContent === 'Reset 1 offset'";
+    let script = "return document.activeElement.textContent === 'New offsets'";
     browser.wait_for("new offsets to confirm", script).await?;
-    browser.press(key::ENTER).await?;
+    press_button(browser, "Reset 1 offset").await?;
     // A refresh can show the new lag while the dialog still waits for its response, and takes all keys.
     browser.wait_for("dialog closed", "return !document.querySelector('dialog')").await?;
     let script = format!("return document.getElementById('lag')?.textContent === '{}'", RECORDS + 1);
@@ -196,7 +197,8 @@ async fn browse_and_search(browser: &Browser, topic: &str) -> Result<()> {
     fill_in(browser, "From", "log").await?;
     fill_in(browser, "Value contains", "onerror").await?;
     browser.press(key::ENTER).await?;
-    wait_for_state(browser, "Search finished. 1 match in 251 records, 100 % searched.").await
+    let found = "1 match in 251 records, 100 % searched. The list and the export have every match.";
+    wait_for_state(browser, &format!("Search finished. {found}")).await
 }
 
 /// Waits for the text above the list of records.
@@ -219,7 +221,7 @@ async fn delete_topic(browser: &Browser, topic: &str, group: &str) -> Result<()>
     wait_for_heading(browser, "Topics").await?;
     let script = format!(
         "return !document.querySelector('.waiting, .problem, dialog') && \
-         !document.querySelector('main').textContent.includes({})",
+         !document.querySelector('tbody').textContent.includes({})",
         json!(topic)
     );
     browser.wait_for("list without the topic", &script).await.map(drop)

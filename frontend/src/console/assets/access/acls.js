@@ -1,44 +1,41 @@
 // Lists, filters, adds and deletes ACLs.
 
-import { call, get, path } from "../api.js";
-import { Outcome, checkbox, field, h, onSubmit, options } from "../dom.js";
+import { actionButton, ask, onSubmit } from "../actions/action.js";
+import { get, path } from "../api.js";
+import { checkbox, field, h, options } from "../dom.js";
 import { counted } from "../format.js";
 import { wholeText } from "../record.js";
-import { ask, rowButton } from "../views/dialogs.js";
+import { rowButton } from "../views/dialogs.js";
+import { LIMITS, textInput } from "../views/inputs.js";
 import { PagedTable } from "../views/paged.js";
-import { forAdministrators, reporter } from "./admin.js";
-import { CLUSTER_NAME, OPERATIONS, RESOURCE_TYPES, aclText, principalOf, resourceFields, resourceText, textInput, words } from "./fields.js";
+import { snapshot } from "../views/refresh.js";
+import { forAdministrators } from "./admin.js";
+import { CLUSTER_NAME, OPERATIONS, RESOURCE_TYPES, aclText, principalInput, principalOf, resourceFields, resourceText, words } from "./fields.js";
 import { sectionHref } from "./sections.js";
 
 const FILTERS = ["principal", "resource_type", "applies_to", "operation", "permission"];
 const PERMISSIONS = ["allow", "deny"].map((name) => [name, name]);
 
 /** @typedef {import("./fields.js").Acl} Acl */
-/** @typedef {(text: string) => Promise<void>} Report */
 
 export const acls = forAdministrators(async ({ main, query, signal }) => {
   const filter = Object.fromEntries([...query].filter(([name, value]) => FILTERS.includes(name) && value !== ""));
   const empty = Object.keys(filter).length > 0 ? "No ACL matches the filter." : "There are no ACLs yet.";
-  const outcome = new Outcome();
+  const table = new PagedTable("ACLs", columns(), (acl) => JSON.stringify(acl), empty);
   const load = async () => table.update((await get(["acls"], filter, signal)).acls);
-  const report = reporter(outcome, load);
-  const table = new PagedTable("ACLs", columns(report), (acl) => JSON.stringify(acl), empty);
-  const [{ principal }] = await Promise.all([get(["whoami"], null, signal), load()]);
+  const [{ principal }, age] = await Promise.all([get(["whoami"], null, signal), snapshot(signal, load)]);
   if (!principal) main.append(h("p", { class: "notice" }, "This cluster requires no login. ACLs do not restrict anonymous callers."));
-  main.append(filterForm(query), addForm(query, report, signal), outcome.element, table.element);
+  main.append(filterForm(query), addForm(query), age, table.element);
 });
 
-/**
- * @param {Report} report
- * @returns {import("../views/refresh.js").Columns<Acl>}
- */
-function columns(report) {
+/** @returns {import("../views/refresh.js").Columns<Acl>} */
+function columns() {
   return [
     { title: "Principal", head: true, fixed: true, cell: ({ principal }) => h("a", { href: sectionHref("acls", { principal }) }, wholeText(principal)) },
     { title: "Permission", cell: ({ permission }) => h("span", { class: permission === "deny" && "refused" }, permission) },
     { title: "Operation", cell: ({ operation }) => words(operation) },
     { title: "Resource", cell: (acl) => wholeText(resourceText(acl)) },
-    { title: "Delete", fixed: true, cell: (acl) => rowButton("Delete…", `Delete ${aclText(acl)}`, () => remove(acl, report)) },
+    { title: "Delete", fixed: true, cell: (acl) => rowButton("Delete…", `Delete ${aclText(acl)}`, () => remove(acl)) },
   ];
 }
 
@@ -48,7 +45,7 @@ function columns(report) {
  */
 function filterForm(query) {
   /** @type {(name: string) => HTMLElement} */
-  const input = (name) => h("input", { name, type: "search", value: query.get(name), autocomplete: "off", spellcheck: "false" });
+  const input = (name) => textInput(LIMITS.principal, { name, type: "search", value: query.get(name) });
   /** @type {(name: string, choices: string[][]) => HTMLElement} */
   const select = (name, choices) => h("select", { name }, options([["", "any"], ...choices], query.get(name)));
   const operations = [...new Set(Object.values(OPERATIONS).flat()), "all"].map((name) => [name, words(name)]);
@@ -73,34 +70,31 @@ function filterForm(query) {
 
 /**
  * @param {URLSearchParams} query
- * @param {Report} report
- * @param {AbortSignal} signal
  * @returns {HTMLElement}
  */
-function addForm(query, report, signal) {
-  const principal = textInput(query.get("principal"), true);
+function addForm(query) {
+  const principal = principalInput(query.get("principal"));
   const permission = h("select", null, options(PERMISSIONS, "allow"));
   const boxes = h("div", { class: "ticks" });
   const resource = resourceFields(query, "A final * makes it a prefix, and * alone selects all.", (operations) => {
     boxes.replaceChildren(...[...operations, "all"].map((value) => checkbox(words(value), h("input", { type: "checkbox", name: "operation", value }))));
   });
   const principalField = field("Principal", principal, "User:NAME, Group:NAME, or User:* for all logins and tokens.");
-  const outcome = new Outcome();
   const form = h(
     "form",
     { autocomplete: "off" },
     h("div", { class: "fields" }, principalField, field("Permission", permission, "A deny overrides every allow, except admin."), resource.elements),
     h("fieldset", null, h("legend", null, "Operations"), boxes),
     h("button", { class: "main" }, "Add the ACLs"),
-    outcome.element,
   );
-  onSubmit(form, outcome, async () => {
+  onSubmit(form, async (send) => {
     const common = { principal: principalOf(principal), permission: permission.value, ...resourceOf(resource.type.value, resource.name.value.trim()) };
-    const add = new FormData(form).getAll("operation").map((operation) => ({ ...common, operation }));
-    if (add.length === 0) throw new Error("select at least one operation");
-    await call("POST", path(["acls"], null), { body: { add }, headers: {}, signal });
+    const wanted = new FormData(form).getAll("operation").map((operation) => ({ ...common, operation: String(operation) }));
+    if (wanted.length === 0) throw new Error("select at least one operation");
+
+    const result = await add(send, wanted);
     for (const box of boxes.querySelectorAll("input")) box.checked = false;
-    await report(`Added ${counted(add.length, "ACL", "ACLs")} for ${common.principal}.`);
+    return result;
   });
   return h("details", { class: "card" }, h("summary", null, "Add ACLs"), form);
 }
@@ -118,17 +112,38 @@ function resourceOf(resource_type, text) {
 }
 
 /**
- * @param {Acl} acl
- * @param {Report} report
- * @returns {Promise<void>}
+ * The server ignores ACLs that exist already, or no longer, and does not say so.
+ * @param {string} principal
+ * @returns {Promise<(acl: Acl) => boolean>} whether an ACL of this principal exists
  */
-async function remove(acl, report) {
+async function existing(principal) {
+  const texts = new Set((await get(["acls"], { principal }, undefined)).acls.map(aclText));
+  return (acl) => texts.has(aclText(acl));
+}
+
+/**
+ * @param {import("../actions/action.js").Send} send
+ * @param {Acl[]} wanted of one principal
+ * @returns {Promise<import("../actions/action.js").Result>}
+ */
+async function add(send, wanted) {
+  const [{ principal }] = wanted;
+  const notes = wanted.filter(await existing(principal)).map((acl) => `Already exists: ${aclText(acl)}`);
+  await send("POST", path(["acls"], null), { body: { add: wanted } });
+  return { text: `Added ${counted(wanted.length - notes.length, "ACL", "ACLs")} for ${principal}.`, notes };
+}
+
+/** @param {Acl} acl */
+function remove(acl) {
   const effect = acl.permission === "deny" ? "Without this deny, any matching allow or grant applies." : "Requests that only this ACL allows are refused.";
-  const isDeleted = await ask({
+  ask({
     title: "Delete this ACL?",
     content: [h("p", null, h("strong", null, wholeText(aclText(acl)))), h("p", null, effect, " The change takes up to ten seconds.")],
     button: "Delete the ACL",
-    action: () => call("POST", path(["acls"], null), { body: { remove: [acl] } }),
+    run: async (send) => {
+      if (!(await existing(acl.principal))(acl)) return { text: "The ACL was already deleted.", isUnexpected: true };
+      await send("POST", path(["acls"], null), { body: { remove: [acl] } });
+      return { text: "The ACL was deleted.", more: [actionButton("Undo", (send) => add(send, [acl]))] };
+    },
   });
-  if (isDeleted) await report("The ACL was deleted.");
 }

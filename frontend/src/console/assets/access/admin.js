@@ -40,19 +40,3 @@ async function ownPermissions(signal) {
   const advice = h("p", null, "This page needs the permission admin. You are signed in as ", h("code", null, principal), ".");
   return [advice, h("h2", null, "Your permissions"), table.element];
 }
-
-/**
- * Reports a change and reloads the list. If only the reload fails, both results are shown.
- * @param {import("../dom.js").Outcome} outcome
- * @param {() => Promise<void>} load
- * @returns {(text: string) => Promise<void>}
- */
-export function reporter(outcome, load) {
-  return async (text) => {
-    const problem = await load().then(() => null, failure);
-    // The text has names, whose control characters could reorder it.
-    outcome.succeeded(wholeText(text).textContent);
-    if (problem) outcome.element.append(problem);
-    outcome.element.scrollIntoView({ block: "nearest" });
-  };
-}

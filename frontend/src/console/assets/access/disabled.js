@@ -1,54 +1,48 @@
 // Locks principals out, and admits them again.
 
-import { call, get, path } from "../api.js";
-import { Outcome, field, h, nameFilter } from "../dom.js";
+import { ask } from "../actions/action.js";
+import { get, path } from "../api.js";
+import { field, h } from "../dom.js";
 import { time } from "../format.js";
 import { wholeText } from "../record.js";
-import { ask, rowButton } from "../views/dialogs.js";
+import { rowButton } from "../views/dialogs.js";
+import { LIMITS, nameFilter, textInput } from "../views/inputs.js";
 import { PagedTable } from "../views/paged.js";
-import { forAdministrators, reporter } from "./admin.js";
-import { principalOf, textInput } from "./fields.js";
+import { snapshot } from "../views/refresh.js";
+import { forAdministrators } from "./admin.js";
+import { principalInput, principalOf } from "./fields.js";
 
 /** @typedef {{ principal: string, since: number, reason: string }} Disabled */
-/** @typedef {(text: string) => Promise<void>} Report */
 
 export const disabled = forAdministrators(async ({ main, query, signal }) => {
   const contains = query.get("contains") ?? "";
-  const outcome = new Outcome();
-  const load = async () => table.update((await disabledPrincipals(signal)).filter(({ principal }) => principal.includes(contains)));
-  const report = reporter(outcome, load);
   const empty = contains ? "No disabled principal has such a name." : "No principal is disabled.";
-  const table = new PagedTable("Disabled principals", columns(report), ({ principal }) => principal, empty);
-  await load();
+  const table = new PagedTable("Disabled principals", COLUMNS, ({ principal }) => principal, empty);
+  const age = await snapshot(signal, async () => table.update((await disabledPrincipals(signal)).filter(({ principal }) => principal.includes(contains))));
   const filter = nameFilter("disabled", contains);
-  filter.append(h("button", { type: "button", class: "danger", click: () => disable(null, report) }, "Disable a principal…"));
-  main.append(filter, outcome.element, table.element);
+  filter.append(h("button", { type: "button", class: "danger", click: () => disable(null) }, "Disable a principal…"));
+  main.append(filter, age, table.element);
 });
 
-/** @type {(signal: AbortSignal) => Promise<Disabled[]>} */
+/** @type {(signal?: AbortSignal) => Promise<Disabled[]>} */
 export const disabledPrincipals = async (signal) => (await get(["disabled-principals"], null, signal)).principals;
 
-/**
- * @param {Report} report
- * @returns {import("../views/refresh.js").Columns<Disabled>}
- */
-function columns(report) {
-  return [
-    { title: "Principal", head: true, cell: ({ principal }) => wholeText(principal) },
-    { title: "Since", cell: ({ since }) => time(since) },
-    { title: "Reason", cell: ({ reason }) => wholeText(reason || "–") },
-    { title: "Enable", fixed: true, cell: ({ principal }) => rowButton("Enable…", `Enable ${principal}`, () => enable(principal, report)) },
-  ];
-}
+/** @type {(name: string) => Promise<boolean>} */
+const isDisabled = async (name) => (await disabledPrincipals()).some(({ principal }) => principal === name);
 
-/**
- * @param {string | null} principal
- * @param {Report} report
- * @returns {Promise<void>}
- */
-export async function disable(principal, report) {
-  const [name, reason] = [textInput(principal, true), h("input", { maxlength: "256" })];
-  const isDisabled = await ask({
+/** @type {import("../views/refresh.js").Columns<Disabled>} */
+const COLUMNS = [
+  { title: "Principal", head: true, cell: ({ principal }) => wholeText(principal) },
+  { title: "Since", cell: ({ since }) => time(since) },
+  { title: "Reason", cell: ({ reason }) => wholeText(reason || "–") },
+  { title: "Enable", fixed: true, cell: ({ principal }) => rowButton("Enable…", `Enable ${principal}`, () => enable(principal)) },
+];
+
+/** @param {string | null} initial */
+export function disable(initial) {
+  const name = principalInput(initial);
+  const reason = textInput(LIMITS.note, { spellcheck: null });
+  ask({
     title: "Disable a principal?",
     content: [
       h("p", null, "Within ten seconds, its requests are refused and its connections end. Its password, ACLs and quotas stay."),
@@ -56,23 +50,27 @@ export async function disable(principal, report) {
       field("Reason", reason, "Optional."),
     ],
     button: "Disable",
-    action: async () => call("PUT", path(["disabled-principals", principalOf(name)], null), { body: { reason: reason.value.trim() } }),
+    run: async (send) => {
+      const principal = principalOf(name);
+      const body = { reason: reason.value.trim() };
+      if (await isDisabled(principal)) return { text: `${principal} is already disabled. Nothing was changed.`, isUnexpected: true };
+      await send("PUT", path(["disabled-principals", principal], null), { body });
+      return { text: `${principal} was disabled.` };
+    },
   });
-  if (isDisabled) await report(`${name.value.trim()} was disabled.`);
 }
 
-/**
- * @param {string} principal
- * @param {Report} report
- * @returns {Promise<void>}
- */
-export async function enable(principal, report) {
-  const isEnabled = await ask({
+/** @param {string} principal */
+export function enable(principal) {
+  ask({
     title: "Enable this principal?",
     content: [h("p", null, h("strong", null, wholeText(principal)), " can log in again with the same credentials. If they were stolen, replace them first.")],
     button: "Enable",
     isHarmless: true,
-    action: () => call("DELETE", path(["disabled-principals", principal], null)),
+    run: async (send) => {
+      if (!(await isDisabled(principal))) return { text: `${principal} is already enabled.`, isUnexpected: true };
+      await send("DELETE", path(["disabled-principals", principal], null));
+      return { text: `${principal} was enabled.` };
+    },
   });
-  if (isEnabled) await report(`${principal} was enabled.`);
 }

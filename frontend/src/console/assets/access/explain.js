@@ -1,36 +1,38 @@
 // Explains why a principal may or may not perform an operation.
 
+import { onSubmit } from "../actions/action.js";
 import { get } from "../api.js";
-import { Outcome, announce, definitions, field, h, onSubmit, options } from "../dom.js";
+import { announce, definitions, field, h, options } from "../dom.js";
 import { wholeText } from "../record.js";
 import { describe } from "../tokens.js";
 import { forAdministrators } from "./admin.js";
-import { aclText, principalOf, resourceFields, textInput, words } from "./fields.js";
+import { aclText, principalInput, principalOf, resourceFields, words } from "./fields.js";
 import { sectionHref } from "./sections.js";
 
 /** @typedef {{ allowed: boolean, groups: string[], acl?: import("./fields.js").Acl, grant?: object, disabled?: string }} Explanation */
 
 /** The address holds the question, so that it can be shared. */
 export const explain = forAdministrators(async ({ main, query, signal }) => {
-  const principal = textInput(query.get("principal"), true);
+  const principal = principalInput(query.get("principal"));
   const operation = h("select", null);
   const resource = resourceFields(query, null, (operations) => {
     operation.replaceChildren(...options(operations.map((name) => [name, words(name)]), operation.value || query.get("operation")));
   });
   const fields = [field("Principal", principal, "User:NAME, Group:NAME, or User:ID for a token."), ...resource.elements, field("Operation", operation, null)];
-  const outcome = new Outcome();
+  const answer = h("div", null);
   const form = h("form", { class: "card" }, h("div", { class: "fields" }, fields), h("button", { class: "main" }, "Explain"));
-  onSubmit(form, outcome, async () => {
+  onSubmit(form, async () => {
+    answer.replaceChildren();
     const name = resource.name.disabled ? [] : [["name", resource.name.value.trim()]];
     const question = { principal: principalOf(principal), operation: operation.value, resource_type: resource.type.value, ...Object.fromEntries(name) };
     history.replaceState(null, "", sectionHref("explain", question));
     const explanation = await get(["acls", "explain"], question, signal);
-    outcome.element.replaceChildren(...decision(question, explanation));
-    announce(outcome.element.firstChild.textContent);
+    answer.replaceChildren(...decision(question, explanation));
+    announce(answer.firstChild.textContent);
   });
   // Refuses a caller who is no administrator before the form is filled in.
   await get(["acls", "explain"], { principal: "User:*", operation: "describe", resource_type: "cluster" }, signal);
-  main.append(form, outcome.element);
+  main.append(form, answer);
   if (query.has("operation")) form.requestSubmit();
 });
 

@@ -1,6 +1,7 @@
 // The fields that name a principal or a resource, and ACLs as text.
 
 import { field, h, options } from "../dom.js";
+import { LIMITS, textInput } from "../views/inputs.js";
 
 export const CLUSTER_NAME = "kafka-cluster";
 /** @type {Record<string, string[]>} The operations that requests need on each type of resource. */
@@ -22,8 +23,8 @@ export const RESOURCE_TYPES = [
 /** @type {(name: string) => string} */
 export const words = (name) => name.replaceAll("_", " ");
 
-/** @type {(value: string | null, required: boolean) => HTMLInputElement} */
-export const textInput = (value, required) => h("input", { value, required, autocomplete: "off", spellcheck: "false" });
+/** @type {(value: string | null) => HTMLInputElement} */
+export const principalInput = (value) => textInput(LIMITS.principal, { value, required: true });
 
 /**
  * The server accepts any type before the colon, but a misspelled one would match no caller.
@@ -45,7 +46,7 @@ export function principalOf(input) {
  */
 export function resourceFields(query, hint, showOperations) {
   const type = h("select", null, options(RESOURCE_TYPES, query.get("resource_type")));
-  const name = textInput(query.get("name"), true);
+  const name = textInput(LIMITS.name, { value: query.get("name"), required: true });
   const nameField = field("Name", name, hint);
   const update = () => {
     name.disabled = nameField.hidden = type.value === "cluster";

@@ -6,22 +6,16 @@
  * @property {string} name
  * @property {string[]} topics
  * @property {Record<string, string>} config
- * @property {number} backlog
- * @property {number} leased
- * @property {number} waiting
- * @property {number} dead
- * @property {number} [kept]
- * @property {number} [forgotten]
- * @property {number} [cancelled]
- * @property {number} [discarded]
- * @property {number} [scheduled]
+ * @property {number} forgotten
+ * @property {number} cancelled
+ * @property {number} discarded
  * @property {number} [retention_overdue_ms]
- * @property {boolean} [paused]
+ * @property {boolean} paused
  * @property {number} [oldest_age_ms]
- * @property {string} [status]
+ * @property {string} status
  * @property {string} [dead_letters_stopped]
  * @property {string} [limited_by]
- * @property {Record<string, number>} [counts]
+ * @property {Record<string, number>} counts
  * @property {{ acknowledged: number, dead_lettered: number, expired: number }} totals
  * @property {Partition[]} [partitions]
  */
@@ -33,16 +27,6 @@ export const STATES = [
   { state: "leased", title: "Leased" },
   { state: "dead", title: "Dead" },
 ];
-
-/**
- * During an upgrade, an older frontend may send no counts and no status.
- * @type {(queue: Queue) => Record<string, number>}
- */
-export const countsOf = ({ counts, backlog, waiting, scheduled = 0, leased, dead, kept = 0 }) =>
-  counts ?? { waiting: backlog + waiting, scheduled, leased, dead: dead + kept };
-
-/** @type {(queue: Queue) => string} */
-export const statusOf = ({ status, paused }) => status ?? (paused ? "paused" : "unknown");
 
 /**
  * Whether jobs wait for room among the unfinished ones. The other limits are set on purpose.
@@ -70,4 +54,4 @@ export function withoutRedriveQueues(queues, earlier) {
  * Whether jobs wait, and none is delivered. An empty queue without workers is normal, for example with Lambda functions.
  * @type {(queue: Queue) => boolean}
  */
-export const isStalled = (queue) => ["paused", "no_workers"].includes(statusOf(queue)) && countsOf(queue).waiting > 0 && !redrivenQueue(queue.name);
+export const isStalled = (queue) => ["paused", "no_workers"].includes(queue.status) && queue.counts.waiting > 0 && !redrivenQueue(queue.name);

@@ -6,7 +6,7 @@ import { copyText, headerList, part, preview } from "../record.js";
 import { capitalized, flagIf, fullMoment, spaced } from "../values/words.js";
 import { MEANINGS } from "./actions.js";
 import { REASONS } from "./columns.js";
-import { isRetry, nameOf, stateOf } from "./job.js";
+import { isRetry, stateOf } from "./job.js";
 import { jobHref } from "./sections.js";
 
 /** @typedef {import("./job.js").Job} Job */
@@ -18,8 +18,8 @@ import { jobHref } from "./sections.js";
  */
 export function details(job, buttons) {
   const { topic, error, omitted } = job;
-  const id = h(job.id ? "a" : "span", { class: "mono", href: job.id && jobHref(job.queue, job.id) }, nameOf(job));
-  const copy = h("button", { type: "button", click: () => copyText(nameOf(job), id) }, "Copy the id");
+  const id = h("a", { class: "mono", href: jobHref(job.queue, job.id) }, job.id);
+  const copy = h("button", { type: "button", click: () => copyText(job.id, id) }, "Copy the id");
   const absence = omitted ? `The content is missing: ${spaced(omitted)}.` : "The record no longer exists.";
   return [
     h("p", { class: "job" }, id, " ", copy),

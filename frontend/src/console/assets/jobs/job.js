@@ -8,17 +8,14 @@ import { decodeValues } from "../values/decoded.js";
 const DECODED_OFFSETS = 128;
 
 /**
- * A job has no topic and no content if its record is gone. During an upgrade, an older frontend may send no id.
+ * A job has no topic and no content if its record is gone.
  * @typedef {{ queue: string, state: string, id: string, letter_id?: string, topic: string }} Identity
  * @typedef {{ deliveries?: number, due_at?: number, failed_at?: number, reason?: string, error?: string, omitted?: string }} History
  * @typedef {import("../values/bytes.js").StoredRecord & Identity & History} Job
  */
 
 /** @type {(job: Job) => string} */
-export const nameOf = ({ id, topic, partition, offset }) => id ?? `${topic}/${partition}/${offset}`;
-
-/** @type {(job: Job) => string} */
-export const keyOf = (job) => `${job.queue} ${nameOf(job)}`;
+export const keyOf = (job) => `${job.queue} ${job.id}`;
 
 /**
  * A job whose dead letter is still listed counts as dead.

@@ -2,6 +2,7 @@
 
 import { h } from "../dom.js";
 import { count, counted } from "../format.js";
+import { redriveAllButton } from "./actions.js";
 import { COLUMNS } from "./columns.js";
 import { STATES } from "./counts.js";
 import { readPage } from "./job.js";
@@ -44,13 +45,12 @@ export async function jobList(page) {
     found = { jobs: [], read: 0, requests: 0 };
     return scan.start([isByTime ? soonestStep(page, found, wanted, { soonest: wanted }) : pageStep(page, state, found, query.get("after"))]);
   };
-  const table = new JobTable(COLUMNS[state], signal, async () => void (await Promise.all([load(), head.refresh()])));
+  const table = new JobTable(COLUMNS[state], signal);
 
-  if (state === "dead") table.bar.append(table.actions.redriveAllButton(name, () => head.counts.dead));
+  if (state === "dead") table.bar.append(redriveAllButton(name, () => head.counts.dead, signal));
   main.append(scan.element, table.element, pages);
-  main.querySelector(".sections")?.append(h("button", { type: "button", click: load }, "Refresh"));
   head.keepCurrent();
-  await load();
+  await head.snapshot(load);
 }
 
 /**
@@ -68,20 +68,14 @@ const pageStep = (page, state, found, after) => async () => {
  * @type {(page: import("../views/refresh.js").Page, found: Found, wanted: number, query: { soonest?: number, after?: string }) => Step}
  */
 const soonestStep = (page, found, wanted, query) => async () => {
-  try {
-    const { jobs, after } = await readPage(page.name, { state: "scheduled", max: SCAN_PAGE_SIZE, ...query }, page.signal);
-    found.jobs = [...found.jobs, ...jobs].sort((a, b) => (a.due_at ?? 0) - (b.due_at ?? 0)).slice(0, wanted);
-    Object.assign(found, { read: found.read + jobs.length, requests: found.requests + 1 });
-    if (after) return [soonestStep(page, found, wanted, { ...query, after })];
-    if (!query.soonest || found.jobs.length === wanted) return [];
-    // Erased and compacted jobs count among the soonest, so there may be later ones.
-    Object.assign(found, { jobs: [], read: 0 });
-    return [soonestStep(page, found, wanted, {})];
-  } catch (error) {
-    // During an upgrade, an older frontend refuses the parameter.
-    if (!query.soonest || ![400, 422].includes(/** @type {{ status: number }} */ (error).status)) throw error;
-    return [soonestStep(page, found, wanted, { after: query.after })];
-  }
+  const { jobs, after } = await readPage(page.name, { state: "scheduled", max: SCAN_PAGE_SIZE, ...query }, page.signal);
+  found.jobs = [...found.jobs, ...jobs].sort((a, b) => (a.due_at ?? 0) - (b.due_at ?? 0)).slice(0, wanted);
+  Object.assign(found, { read: found.read + jobs.length, requests: found.requests + 1 });
+  if (after) return [soonestStep(page, found, wanted, { ...query, after })];
+  if (!query.soonest || found.jobs.length === wanted) return [];
+  // Erased and compacted jobs count among the soonest, so there may be later ones.
+  Object.assign(found, { jobs: [], read: 0 });
+  return [soonestStep(page, found, wanted, {})];
 };
 
 /**

@@ -2,7 +2,7 @@
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { Actions, actionsOf } from "./actions.js";
+import { actionsOf, jobButton } from "./actions.js";
 import { details } from "./details.js";
 import { decodeJobs, readJob } from "./job.js";
 import { QueueHead, jobHref } from "./sections.js";
@@ -15,16 +15,16 @@ export async function jobPage(page) {
   const { main, name, query, signal } = page;
   const id = query.get("id");
   const content = h("div", null);
-  const load = async () => {
-    if (!id) return content.append(h("p", { class: "empty" }, "Search for a job above."));
+  const head = new QueueHead(page, null);
+  head.keepCurrent();
+  main.append(content);
+  if (!id) return content.append(h("p", { class: "empty" }, "Search for a job above."));
+
+  await head.snapshot(async () => {
     const job = await readJob(name, id, signal);
     await decodeJobs([job], signal);
-    content.replaceChildren(h("h2", null, "Job"), ...details(job, actionsOf(job).map((action) => actions.button(action, () => [job]))));
-  };
-  const actions = new Actions(signal, load);
-  new QueueHead(page, null).keepCurrent();
-  main.append(actions.outcome.element, content);
-  await load();
+    content.replaceChildren(h("h2", null, "Job"), ...details(job, actionsOf(job).map((action) => jobButton(action, () => [job]))));
+  });
 }
 
 /**

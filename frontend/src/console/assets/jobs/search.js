@@ -1,11 +1,13 @@
 // Finds jobs in one queue or in all. The server looks up an id and a once key; for a key or a text, the browser reads the lists.
 
 import { Problem, get } from "../api.js";
-import { h } from "../dom.js";
-import { count, counted } from "../format.js";
+import { failure, h } from "../dom.js";
+import { count, counted, time } from "../format.js";
 import { encode, memorySize } from "../record.js";
+import { reloadWith } from "../views/refresh.js";
+import { seesAll } from "../views/visibility.js";
 import { searchColumns } from "./columns.js";
-import { countsOf, withoutRedriveQueues } from "./counts.js";
+import { withoutRedriveQueues } from "./counts.js";
 import { keyOf, readJob, readPage } from "./job.js";
 import { Scan } from "./scan.js";
 import { QueueHead, searchForm } from "./sections.js";
@@ -42,18 +44,25 @@ export async function jobSearch(page) {
   }
 
   const search = new Search(text, signal);
-  const table = new JobTable(searchColumns(text, !name), signal, async (changed) => {
-    for (const job of changed) search.replace(await readJob(job.queue, job.id, signal));
+  /** @type {Job[]} */
+  const changed = [];
+  const table = new JobTable(searchColumns(text, !name), signal, (jobs) => changed.push(...jobs));
+  const age = h("div", { class: "hint" }, `The search began at ${time(Date.now())}.`);
+  const reload = async () => {
+    for (const job of changed.splice(0)) search.replace(await readJob(job.queue, job.id, signal));
     table.show(search.jobs, "");
-  });
+  };
+  reloadWith(signal, () => reload().catch((error) => age.append(failure(error))));
+
+  const nothingFound = async () => `No job was found. ${name || (await seesAll("queues")) ? "" : "This token may not see all queues. "}${HELP}`;
   let shown = 0;
   const scan = new Scan(signal, (phase) => {
     const { jobs } = search;
-    if (phase !== "running" || jobs.length > shown) table.show(jobs, phase === "finished" ? `No job was found. ${HELP}` : "");
+    if (phase !== "running" || jobs.length > shown) table.show(jobs, phase === "finished" ? nothingFound : "");
     shown = jobs.length;
     return { text: `${{ running: "Searching…", paused: "Paused.", finished: "Search finished." }[phase]} ${search.summary}`, fraction: search.read / search.total };
   });
-  main.append(scan.element, table.element);
+  main.append(scan.element, table.element, age);
   await scan.start([name ? search.oneQueue(name) : search.allQueues(null)]);
 }
 
@@ -149,7 +158,7 @@ class Search {
       this.#lookup(name, async () => (await readPage(name, { once: this.#text }, this.#signal)).jobs),
     ]);
     if (isId) return lookups;
-    const lists = SEARCHED_STATES.flatMap((state) => queues.map((queue) => ({ name: queue.name, state, size: countsOf(queue)[state] })));
+    const lists = SEARCHED_STATES.flatMap((state) => queues.map((queue) => ({ name: queue.name, state, size: queue.counts[state] })));
     this.total += lists.reduce((sum, { size }) => sum + size, 0);
     return [...lookups, ...lists.filter(({ size }) => size > 0).map(({ name, state }) => this.#list(name, state, undefined))];
   }
@@ -159,7 +168,7 @@ class Search {
     try {
       for (const job of await find()) this.#exact.add(job);
     } catch (error) {
-      // The id is one of another queue, the text cannot be a once key, or the frontend is older.
+      // The id is one of another queue, or the text cannot be a once key.
       if (!(error instanceof Problem) || error.retryable) throw error;
       if (error.status === 403) this.#refused.add(queue);
     }

@@ -3,9 +3,9 @@
 import { Table, checkbox, dialog, h, repeat } from "../dom.js";
 import { count } from "../format.js";
 import { rowButton } from "../views/dialogs.js";
-import { ACTIONS, Actions, actionsOf } from "./actions.js";
+import { ACTIONS, actionsOf, jobButton } from "./actions.js";
 import { details } from "./details.js";
-import { decodeJobs, keyOf, nameOf, stateOf } from "./job.js";
+import { decodeJobs, keyOf, stateOf } from "./job.js";
 
 /** Relative times are updated this often. */
 const CLOCK_INTERVAL = 5_000;
@@ -17,27 +17,28 @@ export class JobTable {
   #jobs = new Map();
   /** @type {WeakSet<Job>} */
   #decoded = new WeakSet();
-  #all = h("input", { type: "checkbox", change: () => this.select(this.#all.checked) });
+  #all = h("input", { type: "checkbox", change: () => this.#select(this.#all.checked) });
   #selection = h("span", { class: "soft" });
   #buttons;
+  #changed;
   #signal;
   #table;
 
   /**
    * @param {import("./columns.js").Columns} columns
    * @param {AbortSignal} signal
-   * @param {(changed: Job[]) => Promise<void>} reload is called after an action
+   * @param {(jobs: Job[]) => void} [changed] is called after an action, before the page reloads
    */
-  constructor(columns, signal, reload) {
+  constructor(columns, signal, changed) {
     this.#signal = signal;
-    this.actions = new Actions(signal, async (changed) => {
-      await reload(changed);
-      this.select(false);
-    });
-    this.#buttons = new Map(ACTIONS.map((action) => [action, this.actions.button(action, () => this.#selected())]));
+    this.#changed = (/** @type {Job[]} */ jobs) => {
+      changed?.(jobs);
+      this.#select(false);
+    };
+    this.#buttons = new Map(ACTIONS.map((action) => [action, jobButton(action, () => this.#selected(), this.#changed)]));
     /** @type {import("./columns.js").Columns} */
     const all = [
-      { title: "Selected", kind: "select", untitled: true, fixed: true, cell: (job) => h("input", { type: "checkbox", value: keyOf(job), "aria-label": `Select ${nameOf(job)}` }) },
+      { title: "Selected", kind: "select", untitled: true, fixed: true, cell: (job) => h("input", { type: "checkbox", value: keyOf(job), "aria-label": `Select ${job.id}` }) },
       { title: "Job", kind: "id", head: true, fixed: true, cell: (job) => this.#opener(job) },
       ...columns,
       { title: "Action", kind: "action", untitled: true, cell: (job) => this.#quickAction(job) },
@@ -50,18 +51,18 @@ export class JobTable {
     /** @type {HTMLElement} */
     this.bar = h("div", { class: "bar list-tools selection", hidden: true }, checkbox("Select all", this.#all), this.#selection, [...this.#buttons.values()]);
     /** @type {HTMLElement} */
-    this.element = h("div", null, this.bar, this.actions.outcome.element, this.#table.element);
+    this.element = h("div", null, this.bar, this.#table.element);
     this.#table.element.hidden = true;
     repeat(CLOCK_INTERVAL, signal, async () => this.#draw(), () => {});
   }
 
   /**
    * @param {Job[]} jobs
-   * @param {string} empty is shown if there are none
+   * @param {string | (() => Promise<string>)} empty is shown if there are none
    */
   show(jobs, empty) {
     this.#jobs = new Map(jobs.map((job) => [keyOf(job), job]));
-    this.#table.placeholder.textContent = empty;
+    this.#table.empty = empty;
     this.#table.element.hidden = false;
     this.bar.hidden = jobs.length === 0;
     this.#draw();
@@ -72,7 +73,7 @@ export class JobTable {
   }
 
   /** @param {boolean} isSelected */
-  select(isSelected) {
+  #select(isSelected) {
     for (const box of this.#table.body.querySelectorAll("input")) box.checked = isSelected;
     this.#showSelection();
   }
@@ -109,11 +110,11 @@ export class JobTable {
   #opener(job) {
     const open = () => {
       const current = this.#current(job);
-      const buttons = actionsOf(current).map((action) => this.actions.button(action, () => (shown.close(), [current])));
+      const buttons = actionsOf(current).map((action) => jobButton(action, () => [current], this.#changed));
       const shown = dialog(`Job in ${current.queue}`, details(current, buttons));
       shown.classList.add("record");
     };
-    const button = rowButton(nameOf(job).replace(/^\w{26}-/, "…"), `Details of ${nameOf(job)}`, open);
+    const button = rowButton(job.id.replace(/^\w{26}-/, "…"), `Details of ${job.id}`, open);
     button.classList.add("link");
     return button;
   }
@@ -125,8 +126,8 @@ export class JobTable {
   #quickAction(job) {
     const action = actionsOf(job).at(stateOf(job) === "dead" ? 0 : -1);
     if (!action) return "";
-    const button = this.actions.button(action, () => [this.#current(job)]);
-    button.setAttribute("aria-label", `${action.label.replace("…", "")} ${nameOf(job)}`);
+    const button = jobButton(action, () => [this.#current(job)], this.#changed);
+    button.setAttribute("aria-label", `${action.label.replace("…", "")} ${job.id}`);
     return button;
   }
 }

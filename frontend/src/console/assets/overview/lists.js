@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { h, pageHref } from "../dom.js";
 import { count, counted } from "../format.js";
 import { groupState, hasHiddenOffsets } from "../groups.js";
-import { countsOf, isStalled, withoutRedriveQueues } from "../jobs/counts.js";
+import { isStalled, withoutRedriveQueues } from "../jobs/counts.js";
 import { flag } from "../values/words.js";
 import { QUEUE_COLUMNS } from "../views/queues.js";
 import { TABLE_COLUMNS, isInDoubt } from "../views/tables.js";
@@ -20,13 +20,13 @@ const LAG_REQUESTS_MAX = 3;
 const finding = (number, [one, many], otherwise) => (number > 0 ? flag(counted(number, one, many)) : otherwise);
 
 /** @type {(queue: Queue) => boolean} */
-const needsAttention = (queue) => isStalled(queue) || countsOf(queue).dead > 0;
+const needsAttention = (queue) => isStalled(queue) || queue.counts.dead > 0;
 
 /** @type {(queue: Queue) => number} */
-const urgency = (queue) => 2 * Number(isStalled(queue)) + Number(countsOf(queue).dead > 0);
+const urgency = (queue) => 2 * Number(isStalled(queue)) + Number(queue.counts.dead > 0);
 
 /** @type {(a: Queue, b: Queue) => number} */
-const byUrgency = (a, b) => urgency(b) - urgency(a) || countsOf(b).dead - countsOf(a).dead || countsOf(b).waiting - countsOf(a).waiting;
+const byUrgency = (a, b) => urgency(b) - urgency(a) || b.counts.dead - a.counts.dead || b.counts.waiting - a.counts.waiting;
 
 /** @type {(signal: AbortSignal) => HTMLElement} */
 export const queuePanel = (signal) =>
@@ -93,7 +93,7 @@ export const topicPanel = (signal) =>
     title: "Your topics",
     columns: TOPIC_COLUMNS,
     name: ({ name }) => name,
-    empty: "There are no topics that this token may describe.",
+    empty: "There are no topics.",
     pagesMax: 1,
     rank: (topics) => topics,
     summary: (topics) => counted(topics.length, "topic", "topics"),

@@ -2,7 +2,8 @@
 
 import { get } from "../api.js";
 import { Table, failure, h, pageHref, repeat } from "../dom.js";
-import { count } from "../format.js";
+import { count, time } from "../format.js";
+import { unlessHidden } from "../views/visibility.js";
 
 export const REFRESH_INTERVAL = 5_000;
 const ROWS_MAX = 5;
@@ -11,7 +12,7 @@ const PAGE_SIZE = 1_000;
 /**
  * @template Row
  * @typedef {object} Panel
- * @property {string} list its name in the API and in the console
+ * @property {"queues" | "groups" | "tables" | "topics"} list its name in the API and in the console
  * @property {string} title
  * @property {import("../views/refresh.js").Columns<Row>} columns
  * @property {(row: Row) => string} name
@@ -28,12 +29,13 @@ const PAGE_SIZE = 1_000;
  * @returns {HTMLElement}
  */
 export function panel({ list, title, columns, name, empty, pagesMax, rank, summary }, signal) {
-  const table = new Table(title, columns.map((column) => ({ ...column, sort: false })), name, empty);
+  const table = new Table(title, columns.map((column) => ({ ...column, sort: false })), name, unlessHidden(list, empty));
   const [state, problem, note] = [h("p", { class: "state" }, "Loading…"), h("div", null), h("span", null)];
   const all = h("button", { type: "button", click: () => start(Infinity, REFRESH_INTERVAL * 12) }, `Check all ${list}`);
   const rest = h("p", { class: "bar hint", hidden: true }, note, all);
   table.element.hidden = true;
 
+  let updated = 0;
   let running = new AbortController();
   /** @type {(pages: number, interval: number) => void} */
   const start = (pages, interval) => {
@@ -47,10 +49,11 @@ export function panel({ list, title, columns, name, empty, pagesMax, rank, summa
       state.replaceChildren(rows.length > 0 ? summary(rows) : "");
       note.textContent = `Only the first ${count(rows.length)} by name were checked.`;
       rest.hidden = !isCut;
+      updated = Date.now();
     };
     repeat(interval, either, refresh, (/** @type {Error | null} */ error) => {
       problem.replaceChildren(...(error ? [failure(error)] : []));
-      if (error) state.textContent = table.element.hidden ? "" : "Out of date";
+      if (error) state.textContent = table.element.hidden ? "" : `As of ${time(updated)}`;
     });
   };
   start(pagesMax, REFRESH_INTERVAL);

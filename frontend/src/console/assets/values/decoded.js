@@ -26,7 +26,7 @@ export async function decodeValues(topic, records, signal) {
     try {
       await decodePartition(topic, partition, framed.filter((record) => record.partition === partition), signal);
     } catch (error) {
-      // The records may have been deleted meanwhile, and older frontends do not know the encoding.
+      // The records may have been deleted meanwhile.
       if (!(error instanceof Problem) || error.retryable) throw error;
     }
   }

@@ -1,6 +1,7 @@
 // Saves the shown records as a file.
 
 import { announce, h } from "../dom.js";
+import { counted } from "../format.js";
 import { textOf } from "./bytes.js";
 import { plainText, fieldsOf } from "./json.js";
 
@@ -12,16 +13,17 @@ import { plainText, fieldsOf } from "./json.js";
  * @returns {HTMLElement[]}
  */
 export function exportButtons(topic, shown) {
-  /** @type {(ending: string, text: string) => void} */
-  const save = (ending, text) => {
-    const href = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
+  /** @type {(ending: string, write: typeof csv) => void} */
+  const save = (ending, write) => {
+    const { records, fields } = shown();
+    const href = URL.createObjectURL(new Blob([write(records, fields)], { type: "application/octet-stream" }));
     h("a", { href, download: `${topic}.${ending}` }).click();
     setTimeout(() => URL.revokeObjectURL(href), 60_000);
-    announce("Exported.");
+    announce(`Exported ${counted(records.length, "record", "records")}.`);
   };
   return [
-    h("button", { type: "button", click: () => save("ndjson", shown().records.map(jsonLine).join("")) }, "Export NDJSON"),
-    h("button", { type: "button", click: () => save("csv", csv(shown().records, shown().fields)) }, "Export CSV"),
+    h("button", { type: "button", click: () => save("ndjson", (records) => records.map(jsonLine).join("")) }, "Export NDJSON"),
+    h("button", { type: "button", click: () => save("csv", csv) }, "Export CSV"),
   ];
 }
 

@@ -1,58 +1,132 @@
 // Filters records by the fields of their JSON values and by their headers, as in `origin=JFK, delay>60, header:source~web`.
 
+import { counted } from "../format.js";
 import { textOf } from "./bytes.js";
+import { parseFilter } from "./grammar.js";
 import { fieldAt, parseJson, plainText } from "./json.js";
 
-const CONDITION = /\s*(?:"([^"]*)"|([^"=!<>~,]+?))\s*(==?|!=|<=?|>=?|~)\s*(?:"([^"]*)"|([^",]*?))\s*(?:,|\s(?:and|AND)\s|$)/y;
-const HEADER = "header:";
-const LENGTH_MAX = 1_000;
-const WHOLE = /^-?\d+$/;
-const DECIMAL = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
+const NUMBER = /^([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
+/** Such a text is a code, as in postcodes and telephone numbers. */
+const CODE = /^(\+|-?0\d)/;
 
 /** @typedef {import("./bytes.js").StoredRecord} StoredRecord */
+/** @typedef {import("./grammar.js").Condition} Condition */
+/** @typedef {import("./json.js").Json} Json */
 
-/**
- * A function that returns whether all conditions hold for a record. None holds for a field or header that the record lacks.
- * @param {string} text
- * @returns {(record: StoredRecord) => boolean}
- * @throws {Error} if the text is not a list of conditions
- */
-export function conditions(text) {
-  if (text.length > LENGTH_MAX) throw new Error(`filter too long: limit ${LENGTH_MAX} characters`);
-  /** @type {{ name: string, operator: string, wanted: string }[]} */
-  const all = [];
-  for (let rest = text.trim(); rest !== ""; rest = rest.slice(CONDITION.lastIndex)) {
-    CONDITION.lastIndex = 0;
-    const found = CONDITION.exec(rest);
-    if (!found) throw new Error(`invalid filter ${JSON.stringify(rest)}: expected NAME=VALUE, or one of != < <= > >= and ~ (contains)`);
-    all.push({ name: found[1] ?? found[2] ?? "", operator: found[3] ?? "", wanted: found[4] ?? found[5] ?? "" });
+export class Filter {
+  #conditions;
+  /** @type {Set<Condition>} Those whose field a record had. */
+  #found = new Set();
+  /** @type {Set<Condition>} Those that could be compared with their field. */
+  #compared = new Set();
+  #read = 0;
+  #unreadable = 0;
+
+  /**
+   * @param {string} text
+   * @throws {Error} if the text is not a list of conditions
+   */
+  constructor(text) {
+    this.#conditions = parseFilter(text);
   }
-  const needsJson = all.some(({ name }) => !name.startsWith(HEADER));
-  return (record) => {
+
+  /**
+   * Whether all conditions hold. None holds for a field or header that the record lacks.
+   * @param {StoredRecord} record
+   * @returns {boolean}
+   */
+  matches(record) {
+    const needsJson = this.#conditions.some(({ isHeader }) => !isHeader);
     const json = needsJson ? parseJson(record.value) : null;
-    return all.every(({ name, operator, wanted }) => {
-      if (name.startsWith(HEADER)) {
-        return record.headers.some(([header, value]) => HEADER + header === name && holds(textOf(value) ?? "", operator, wanted));
-      }
-      const field = fieldAt(json, name);
-      return field !== undefined && holds(plainText(field), operator, wanted);
+    this.#read += 1;
+    if (needsJson && !json && record.value !== null) this.#unreadable += 1;
+
+    // The remarks need every condition to be tried.
+    const results = this.#conditions.map((condition) => {
+      const values = condition.isHeader ? headerValues(record, condition.name) : [fieldAt(json, condition.name) ?? []].flat();
+      const verdicts = values.map((value) => holds(value, condition));
+      if (verdicts.length > 0) this.#found.add(condition);
+      if (verdicts.some((verdict) => verdict !== null)) this.#compared.add(condition);
+      return verdicts.includes(true);
     });
-  };
+    return !results.includes(false);
+  }
+
+  /**
+   * What may be a mistake, judging by the records so far.
+   * @returns {string[]}
+   */
+  remarks() {
+    const idle = this.#read > 0 ? this.#conditions.filter((condition) => !this.#compared.has(condition)) : [];
+    const remarks = idle.map((condition) => {
+      const kind = condition.operator !== "~" && !condition.isQuoted && NUMBER.test(condition.wanted) ? "a number in " : "text in ";
+      return `No record has ${this.#found.has(condition) ? kind : ""}the ${condition.isHeader ? "header" : "field"} ${condition.name}.`;
+    });
+    const unreadable = counted(this.#unreadable, "value was not compared: it is not", "values were not compared: none is");
+    return this.#unreadable > 0 ? [...remarks, `${unreadable} a JSON object or array of at most 1.5 MiB.`] : remarks;
+  }
 }
 
 /**
- * A number in the condition is compared only with numbers, also with those in strings.
- * @param {string} actual
- * @param {string} operator
- * @param {string} wanted
- * @returns {boolean}
+ * @param {StoredRecord} record
+ * @param {string} name
+ * @returns {Json[]} without those that are not UTF-8
  */
-function holds(actual, operator, wanted) {
-  if (operator === "~") return actual.includes(wanted);
-  if (operator.startsWith("=")) return actual === wanted;
-  if (operator === "!=") return actual !== wanted;
-  if (DECIMAL.test(wanted) && !DECIMAL.test(actual)) return false;
-  const asNumber = WHOLE.test(actual) && WHOLE.test(wanted) ? BigInt : Number;
-  const [left, right] = DECIMAL.test(wanted) ? [asNumber(actual), asNumber(wanted)] : [actual, wanted];
-  return (operator.endsWith("=") && left === right) || (operator.startsWith("<") ? left < right : left > right);
+function headerValues({ headers }, name) {
+  return headers.filter(([header]) => header === name).flatMap(([, value]) => {
+    const text = value === null ? "null" : textOf(value);
+    return text === null ? [] : [{ kind: value === null ? "literal" : "string", text }];
+  });
+}
+
+/**
+ * @param {Json} value
+ * @param {Condition} condition
+ * @returns {boolean | null} null if the types cannot be compared, such as a number and a word
+ */
+function holds(value, { operator, wanted, isQuoted }) {
+  const actual = plainText(value);
+  const isNull = value.kind === "literal" && actual === "null";
+  if (operator === "~") return isNull ? null : actual.includes(wanted);
+
+  // Quotes ask for text, unless the field is a number.
+  const wantsNumber = NUMBER.test(wanted) && (!isQuoted || value.kind === "number");
+  const areNumbers = wantsNumber && NUMBER.test(actual);
+  if (operator === "=" || operator === "!=") {
+    const isCode = value.kind === "string" && (CODE.test(actual) || CODE.test(wanted));
+    const isEqual = areNumbers && !isCode ? compareNumbers(actual, wanted) === 0 : actual === wanted && !(isNull && isQuoted);
+    return isEqual === (operator === "=");
+  }
+
+  if (!areNumbers && (wantsNumber || value.kind !== "string")) return null;
+  const order = areNumbers ? compareNumbers(actual, wanted) : compare(actual, wanted);
+  return order === 0 ? operator.endsWith("=") : operator.startsWith(order < 0 ? "<" : ">");
+}
+
+/** @type {<Value>(one: Value, other: Value) => number} */
+const compare = (one, other) => Number(one > other) - Number(one < other);
+
+/**
+ * Compares by the digits, because `Number` rounds long ids.
+ * @param {string} one
+ * @param {string} other
+ * @returns {number}
+ */
+function compareNumbers(one, other) {
+  const left = decimal(one);
+  const right = decimal(other);
+  if (left.sign !== right.sign) return compare(left.sign, right.sign);
+  return left.sign * (compare(left.magnitude, right.magnitude) || compare(left.digits, right.digits));
+}
+
+/**
+ * @param {string} text
+ * @returns {{ sign: number, magnitude: number, digits: string }} the number is sign × 0.digits × 10 ^ magnitude
+ */
+function decimal(text) {
+  const [, sign, whole, fraction = "", exponent = "0"] = NUMBER.exec(text) ?? [];
+  const significant = (whole + fraction).replace(/^0+/, "");
+  let end = significant.length;
+  while (significant[end - 1] === "0") end -= 1;
+  return { sign: end === 0 ? 0 : sign === "-" ? -1 : 1, magnitude: significant.length - fraction.length + Number(exponent), digits: significant.slice(0, end) };
 }

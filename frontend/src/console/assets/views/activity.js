@@ -45,9 +45,8 @@ export class Activity {
     this.#isLoading = true;
     try {
       this.#show(await get(["cluster", "activity"], null, signal));
-    } catch (error) {
-      const isOld = /** @type {{ code?: string }} */ (error).code === "route_not_found";
-      this.explain(isOld ? "Needs servers of version 0.7." : "Not available at present.");
+    } catch {
+      this.explain("Not available at present.");
     } finally {
       this.#isLoading = false;
     }

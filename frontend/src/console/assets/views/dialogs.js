@@ -1,39 +1,9 @@
-// Dialogs that ask before an action.
+// The buttons that open dialogs from the rows of a list, and the dialog for a secret.
 
-import { Outcome, dialog, h, onSubmit } from "../dom.js";
-
-/**
- * @typedef {object} Question
- * @property {string} title
- * @property {(Node | null)[]} content
- * @property {string} button
- * @property {boolean} [isHarmless]
- * @property {() => Promise<unknown>} action
- */
+import { dialog, h } from "../dom.js";
+import { copyText } from "../record.js";
 
 /**
- * Runs the action when the user confirms it. The dialog stays open after a failure, and shows it.
- * @param {Question} question
- * @returns {Promise<boolean>} whether the action has succeeded, as soon as the dialog is closed and no action runs
- */
-export async function ask({ title, content, button, isHarmless, action }) {
-  const outcome = new Outcome();
-  const form = h("form", { autocomplete: "off" }, content, h("button", { class: isHarmless ? "main" : "danger" }, button), outcome.element);
-  const shown = dialog(title, form);
-  let attempt = Promise.resolve(false);
-  onSubmit(form, outcome, async () => {
-    const running = action();
-    attempt = running.then(() => true, () => false);
-    await running;
-    shown.close();
-  });
-  form.querySelector("input")?.focus();
-  await new Promise((resolve) => shown.addEventListener("close", resolve));
-  return attempt;
-}
-
-/**
- * A button in the row of a table.
  * @param {string} text
  * @param {string} label names the row, for screen readers
  * @param {() => unknown} click
@@ -41,4 +11,19 @@ export async function ask({ title, content, button, isHarmless, action }) {
  */
 export function rowButton(text, label, click) {
   return h("button", { type: "button", "aria-label": label, click }, text);
+}
+
+/**
+ * Shows a secret that the server does not store.
+ * @param {"token" | "password"} noun
+ * @param {string} text
+ * @param {HTMLElement | null} warning
+ * @returns {Promise<void>} when the dialog is closed
+ */
+export function showSecret(noun, text, warning) {
+  const secret = h("pre", { class: "secret", tabindex: "0", role: "group", "aria-label": `The ${noun}` }, text);
+  const copy = h("button", { type: "button", class: "main", click: () => copyText(text, secret) }, "Copy");
+  const advice = h("p", null, `Copy the ${noun} now. It is not stored and cannot be shown again.`);
+  const shown = dialog(`The new ${noun}`, h("div", null, advice, secret, warning, h("p", { class: "buttons" }, copy)));
+  return new Promise((resolve) => shown.addEventListener("close", () => resolve()));
 }

@@ -14,9 +14,8 @@ export function showTitle(title) {
   document.title = visibleText([label.textContent, page, "Carnax"].filter(Boolean).join(" – "));
 }
 
-/** @param {string | undefined} name missing in the responses of frontends up to version 0.6 */
+/** @param {string} name */
 export function showName(name) {
-  if (name === undefined) return;
   label.textContent = visibleText(name);
   element.hidden = name === "";
   showTitle(page);

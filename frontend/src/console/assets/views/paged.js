@@ -15,8 +15,8 @@ export class PagedTable {
   #start = 0;
   #table;
   #status = h("p", { class: "state" });
-  #previous = h("button", { type: "button", click: () => this.#turn(-PAGE_SIZE) }, "Previous");
-  #next = h("button", { type: "button", click: () => this.#turn(PAGE_SIZE) }, "Next");
+  #previous = h("button", { type: "button", "data-repeats": true, click: () => this.#turn(-PAGE_SIZE) }, "Previous");
+  #next = h("button", { type: "button", "data-repeats": true, click: () => this.#turn(PAGE_SIZE) }, "Next");
   #bar = h("div", { class: "bar", hidden: true }, this.#status, this.#previous, this.#next);
 
   /**

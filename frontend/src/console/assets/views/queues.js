@@ -1,14 +1,17 @@
 // Queues with their counts, the age of their oldest job, and their dead letters.
 
-import { call, get, path } from "../api.js";
-import { Outcome, Table, definitions, field, h, onSubmit, pageHref } from "../dom.js";
+import { onSubmit } from "../actions/action.js";
+import { get, path } from "../api.js";
+import { Table, definitions, field, h, pageHref } from "../dom.js";
 import { Rates, count, counted, duration, rate } from "../format.js";
 import { clearButtons } from "../jobs/clear.js";
-import { STATES, countsOf, isFull, isStalled, statusOf } from "../jobs/counts.js";
+import { STATES, isFull, isStalled } from "../jobs/counts.js";
 import { QueueHead, listHref } from "../jobs/sections.js";
 import { flag, flagIf, settingText, spaced } from "../values/words.js";
 import { Chart, charts } from "./chart.js";
+import { LIMITS, textInput } from "./inputs.js";
 import { keepCurrent, nextPage } from "./refresh.js";
+import { unlessHidden } from "./visibility.js";
 
 const PAGE_SIZE = 200;
 
@@ -22,7 +25,7 @@ const PAGE_SIZE = 200;
  */
 function status(queue) {
   const limit = queue.limited_by ? `, limited by ${queue.limited_by}` : "";
-  return flagIf(isStalled(queue) || isFull(queue), spaced(statusOf(queue)) + limit);
+  return flagIf(isStalled(queue) || isFull(queue), spaced(queue.status) + limit);
 }
 
 /**
@@ -32,7 +35,7 @@ function status(queue) {
  * @returns {HTMLElement}
  */
 function countLink(queue, state) {
-  const number = countsOf(queue)[state];
+  const number = queue.counts[state];
   if (number === 0) return h("span", { class: "soft" }, "0");
   const label = `${counted(number, `${state} job`, `${state} jobs`)} of ${queue.name}`;
   return h("a", { href: listHref(queue.name, { state }), "aria-label": label }, flagIf(state === "dead", count(number)));
@@ -65,7 +68,7 @@ const PARTITION_COLUMNS = [
  * @returns {Promise<void>}
  */
 export async function queues(page) {
-  const table = new Table("Queues", QUEUE_COLUMNS, (/** @type {Queue} */ queue) => queue.name, "There are no queues yet.");
+  const table = new Table("Queues", QUEUE_COLUMNS, (/** @type {Queue} */ queue) => queue.name, unlessHidden("queues", "There are no queues yet."));
   const pages = h("p", { class: "pages" });
   await keepCurrent(page, [table.element, pages, createForm(page.signal)], async () => {
     const list = await get(["queues"], { after: page.query.get("after"), limit: PAGE_SIZE }, page.signal);
@@ -79,8 +82,9 @@ export async function queues(page) {
  * @returns {HTMLElement}
  */
 function createForm(signal) {
-  const input = (/** @type {boolean} */ required) => h("input", { required, autocomplete: "off", spellcheck: "false" });
-  const [name, topics, deadLetters] = [input(true), input(true), input(false)];
+  const name = textInput(LIMITS.name, { required: true });
+  const topics = textInput(LIMITS.names, { required: true });
+  const deadLetters = textInput(LIMITS.name);
   const attempts = h("input", { type: "number", min: "1", max: "1000", placeholder: "5" });
   const fields = [
     field("Name", name, null),
@@ -88,17 +92,19 @@ function createForm(signal) {
     field("Attempts", attempts, null),
     field("Dead-letter topic", deadLetters, "Optional. Without one, the queue keeps its dead jobs."),
   ];
-  const outcome = new Outcome();
-  const form = h("form", null, h("div", { class: "fields" }, fields), h("button", { class: "main" }, "Create the queue"), outcome.element);
-  onSubmit(form, outcome, async () => {
+  const form = h("form", null, h("div", { class: "fields" }, fields), h("button", { class: "main" }, "Create the queue"));
+  onSubmit(form, async (send) => {
     const wanted = name.value.trim();
-    // The request would replace the topics and settings of an existing queue.
-    const { queues: [first] } = await get(["queues"], { prefix: wanted, limit: 1 }, signal);
-    if (first?.name === wanted) throw new Error(`the queue ${wanted} already exists`);
     const entries = [["deliveries.max", attempts.value], ["dead.letter.topic", deadLetters.value.trim()]].filter(([, value]) => value !== "");
     const body = { topics: topics.value.split(/[\s,]+/).filter(Boolean), config: Object.fromEntries(entries) };
-    await call("PUT", path(["queues", wanted], null), { body, headers: {}, signal });
-    location.hash = pageHref("queues", wanted);
+    // The request would add the topics to an existing queue.
+    const { queues: [first] } = await get(["queues"], { prefix: wanted, limit: 1 }, signal);
+    if (first?.name === wanted) throw new Error(`the queue ${wanted} already exists`);
+
+    const { status } = await send("POST", path(["queues", wanted, "declare"], null), { body });
+    const goTo = pageHref("queues", wanted);
+    if (status === 201) return { text: `The queue ${wanted} was created.`, goTo };
+    return { text: `The queue ${wanted} already exists. It has these topics now, and keeps its settings.`, isUnexpected: true, goTo };
   });
   return h("details", { class: "card" }, h("summary", null, "Create a queue"), form);
 }
@@ -121,8 +127,8 @@ export async function queue(page) {
     head.show(found);
     summary.replaceChildren(currentCounts(found));
     totals.replaceChildren(totalCounts(found));
-    controls.show(found.paused ?? false);
-    waiting.add(countsOf(found).waiting);
+    controls.show(found.paused);
+    waiting.add(found.counts.waiting);
     done.add(rates.of("acknowledged", found.totals.acknowledged, performance.now()));
     // Replacing the link would take the focus from it.
     const advice = h("span", null, deadLetterAdvice(found));
@@ -139,8 +145,8 @@ export async function queue(page) {
  */
 function currentCounts(queue) {
   return definitions([
-    ["Status", h("span", { "data-status": statusOf(queue) }, status(queue))],
-    ...STATES.map(({ state, title }) => [title, namedCount(`counts.${state}`, countsOf(queue)[state])]),
+    ["Status", h("span", { "data-status": queue.status }, status(queue))],
+    ...STATES.map(({ state, title }) => [title, namedCount(`counts.${state}`, queue.counts[state])]),
     ["Oldest job", duration(queue.oldest_age_ms)],
     ...(queue.retention_overdue_ms ? [["Retention delayed by", duration(queue.retention_overdue_ms)]] : []),
     ...(queue.dead_letters_stopped ? [["Dead letters stopped", flag(queue.dead_letters_stopped)]] : []),
@@ -172,18 +178,17 @@ const namedCount = (name, number, isLoss = false) => h("span", { "data-count": n
  * @param {import("./refresh.js").Page} page
  * @returns {{ element: HTMLElement, show: (isPaused: boolean) => void }}
  */
-function controlForm({ name, signal }) {
-  const [button, outcome] = [h("button", null), new Outcome()];
-  const form = h("form", { class: "row" }, button, clearButtons(name, outcome));
+function controlForm({ name }) {
+  const button = h("button", { class: "toggle" });
+  const form = h("form", { class: "row" }, button, clearButtons(name));
   const show = (/** @type {boolean} */ isPaused) => {
     [button.value, button.textContent] = isPaused ? ["resume", "Resume the queue"] : ["pause", "Pause the queue"];
   };
-  onSubmit(form, outcome, async () => {
-    const action = button.value;
-    await call("POST", path(["queues", name, action], null), { body: {}, headers: {}, signal });
-    show(action === "pause");
+  onSubmit(form, async (send) => {
+    const { body } = await send("POST", path(["queues", name, button.value], null), { body: {} });
+    return { text: body.paused ? "The queue is paused." : "The queue is not paused any more." };
   });
-  return { element: h("div", null, form, outcome.element), show };
+  return { element: form, show };
 }
 
 /**

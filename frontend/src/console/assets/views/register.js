@@ -1,10 +1,12 @@
 // Compares versions of a schema, and registers new ones.
 
-import { call } from "../api.js";
-import { Outcome, field, h, onSubmit, options, pageHref } from "../dom.js";
+import { actionButton, onSubmit } from "../actions/action.js";
+import { read } from "../api.js";
+import { failure, field, h, options, pageHref } from "../dom.js";
 import { encode } from "../record.js";
 import { difference } from "../values/difference.js";
 import { indentedText, parseJson } from "../values/json.js";
+import { LIMITS, textArea, textInput } from "./inputs.js";
 
 export const TYPES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
 
@@ -46,36 +48,44 @@ export function changes(before, after) {
  * @returns {HTMLElement}
  */
 export function registerForm(base, signal) {
-  const subject = h("input", { required: true, autocomplete: "off", spellcheck: "false", value: base?.subject, readonly: base !== null });
+  const subject = textInput(LIMITS.subject, { required: true, value: base?.subject, readonly: base !== null });
   const type = h("select", null, options(Object.entries(TYPES), base?.schemaType ?? "AVRO"));
-  const schema = h("textarea", { required: true, rows: "12", spellcheck: "false" }, base && readable(base.schema));
-  const outcome = new Outcome();
-  /** @type {(prefix: string, suffix: string) => ReturnType<typeof call>} */
-  const post = (prefix, suffix) => {
-    const body = { schemaType: type.value, schema: schema.value, references: base?.references ?? [] };
-    return call("POST", `registry/${prefix}subjects/${encodeURIComponent(subject.value.trim())}${suffix}`, { body, headers: {}, signal });
-  };
-  const check = async () => {
-    const result = await post("compatibility/", "/versions?verbose=true");
-    if (result.is_compatible) outcome.succeeded("The schema is compatible.");
-    else outcome.failed(new Error(`incompatible schema: ${result.messages.join("; ")}`));
-    outcome.element.append(changes(base?.schema ?? "", schema.value));
-  };
-  const checkButton = h("button", { type: "button", click: () => check().catch((error) => outcome.failed(error)) }, "Check and compare");
+  const schema = textArea(LIMITS.content, { required: true, rows: "12" }, base ? readable(base.schema) : "");
+  const comparison = h("div", { role: "status" });
+  const request = () => ({
+    name: subject.value.trim(),
+    target: `subjects/${encodeURIComponent(subject.value.trim())}`,
+    body: { schemaType: type.value, schema: schema.value, references: base?.references ?? [] },
+  });
+
+  const check = actionButton("Check and compare", async () => {
+    const { target, body } = request();
+    const result = await read("POST", `registry/compatibility/${target}/versions?verbose=true`, { body, signal });
+    const verdict = result.is_compatible ? h("p", { class: "success" }, "The schema is compatible.") : failure(new Error(`incompatible schema: ${result.messages.join("; ")}`));
+    if (body.schema === schema.value) comparison.replaceChildren(verdict, changes(base?.schema ?? "", body.schema));
+  });
   const form = h(
     "form",
-    null,
+    { input: () => comparison.replaceChildren() },
     h("div", { class: "fields" }, field("Subject", subject, "TOPIC-value or TOPIC-key"), field("Type", type, null)),
     field("Schema", schema, null),
-    h("p", { class: "buttons" }, h("button", { class: "main" }, "Register the schema"), base && checkButton),
-    outcome.element,
+    h("p", { class: "buttons" }, h("button", { class: "main" }, "Register the schema"), base && check),
+    comparison,
   );
-  onSubmit(form, outcome, async () => {
-    await post("", "/versions");
+
+  onSubmit(form, async (send) => {
+    const { name, target, body } = request();
+    // The registry answers in the same way for a schema that it already has.
+    const subjects = await read("GET", `registry/subjects?${new URLSearchParams({ subjectPrefix: name })}`, { signal });
+    const earlier = subjects.includes(name) ? await read("GET", `registry/${target}/versions`, { signal }) : [];
+    await send("POST", `registry/${target}/versions`, { body });
+
     /** @type {Version} */
-    const found = await post("", "");
-    const link = h("a", { href: versionHref(found.subject, found.version) }, "View the schema");
-    outcome.succeeded(`The schema is version ${found.version} of ${found.subject}.`, link);
+    const { version } = await read("POST", `registry/${target}`, { body });
+    const isUnexpected = earlier.includes(version);
+    const more = [h("a", { href: versionHref(name, version) }, "View the schema")];
+    comparison.replaceChildren();
+    return { text: `The schema ${isUnexpected ? "already exists as" : "is"} version ${version} of ${name}.`, isUnexpected, more };
   });
   return h("details", { class: "card", id: "register" }, h("summary", null, base ? "Register a new version" : "Register a schema"), form);
 }

@@ -1,6 +1,6 @@
 // Shows what a request would remove, from its dry run.
 
-import { call, path } from "../api.js";
+import { path, read } from "../api.js";
 import { h } from "../dom.js";
 import { bytes, count, counted } from "../format.js";
 import { capitalized, spaced } from "../values/words.js";
@@ -25,14 +25,14 @@ const WORDS = {
   bytes: (number) => `${bytes(number)} of data`,
 };
 
-/** @typedef {{ method: string, parts: string[], body?: object }} Request */
+/** @typedef {{ method: string, parts: string[], body?: object, headers?: Record<string, string> }} Request */
 /** @typedef {{ removes: Record<string, number>, note?: string }} DryRun */
 
 /**
- * No frontend executes a request with this prefix, not even an older one.
+ * No frontend executes a request with this prefix.
  * @type {(request: Request) => Promise<DryRun>}
  */
-export const dryRun = ({ method, parts, body }) => call(method, `dry-run/${path(parts, null)}`, { body });
+export const dryRun = ({ method, parts, body, headers }) => read(method, `dry-run/${path(parts, null)}`, { body, headers });
 
 /**
  * An element that gets the counts when they arrive. A failure does not prevent the request, which may be the remedy for it.

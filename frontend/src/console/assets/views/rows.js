@@ -1,7 +1,9 @@
 // Some rows of a table, or of its rows with errors.
 
-import { get } from "../api.js";
-import { Outcome, Table, checkbox, h, onSubmit } from "../dom.js";
+import { onSubmit } from "../actions/action.js";
+import { Problem, get, read } from "../api.js";
+import { Table, checkbox, h } from "../dom.js";
+import { counted, time } from "../format.js";
 import { excerpt } from "../record.js";
 
 const ROWS = 20;
@@ -18,12 +20,39 @@ const CAUSE = ["_partition_id", "_offset", "_error", "_value"];
  */
 export function rowPreview({ name, signal }) {
   const errors = h("input", { type: "checkbox" });
-  const outcome = new Outcome();
+  const content = h("div", null);
   const form = h("form", { class: "row" }, h("button", { class: "main" }, "Preview rows"), checkbox("Only rows with errors", errors));
-  onSubmit(form, outcome, async () => {
-    outcome.element.append(list(await get(["tables", name, "rows"], { max: ROWS, errors: errors.checked }, signal), errors.checked));
+  onSubmit(form, async () => {
+    const hasErrors = errors.checked;
+    const started = Date.now();
+    const gap = await loadAsQuery(name, signal);
+    const preview = await get(["tables", name, "rows"], { max: ROWS, errors: hasErrors }, signal);
+
+    const extent = preview.more ? ", from the newest files; there may be more" : "";
+    const summary = `${counted(preview.rows.length, "row", "rows")}${hasErrors ? " with errors" : ""} as of ${time(started)}${extent}.`;
+    content.replaceChildren(gap ? h("p", { class: "notice" }, gap) : "", h("p", { class: "hint", role: "status" }, summary), list(preview, hasErrors));
   });
-  return h("div", { id: "rows" }, form, outcome.element);
+  return h("div", { id: "rows" }, form, content);
+}
+
+/**
+ * The preview has the rows of the last export. Loading the table from the catalog exports the waiting records, as it does for a query.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<string | null>} what the preview lacks nevertheless
+ */
+async function loadAsQuery(name, signal) {
+  try {
+    await read("GET", `iceberg/v1/namespaces/topics/tables/${encodeURIComponent(name)}`, { signal });
+  } catch (error) {
+    if (!(error instanceof Problem) || [401, 403, 404].includes(error.status)) throw error;
+    return `A query would fail: ${error.message}. These rows are those of the last export.`;
+  }
+
+  const { backlog, reads, mode } = await get(["tables", name], null, signal);
+  if (backlog === 0 || (reads === "current" && mode !== "off")) return null;
+  const cause = mode === "off" ? "the table is paused" : "table.reads is committed";
+  return `${counted(backlog, "record is", "records are")} not in the table yet, for queries too, because ${cause}.`;
 }
 
 /**

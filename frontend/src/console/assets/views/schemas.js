@@ -1,9 +1,12 @@
 // The subjects of the schema registry, and their versions.
 
-import { call } from "../api.js";
-import { Table, definitions, field, h, nameFilter, options, pageHref } from "../dom.js";
+import { read } from "../api.js";
+import { Table, definitions, field, h, options, pageHref } from "../dom.js";
 import { encode, part } from "../record.js";
+import { nameFilter } from "./inputs.js";
+import { snapshot } from "./refresh.js";
 import { TYPES, changes, registerForm, versionHref } from "./register.js";
+import { unlessHidden } from "./visibility.js";
 
 const PAGE_SIZE = 25;
 
@@ -34,8 +37,8 @@ const REFERENCE_COLUMNS = [
  * @param {AbortSignal} signal
  * @param {string} [search]
  */
-function read(parts, signal, search = "") {
-  return call("GET", `registry/${parts.map(encodeURIComponent).join("/")}${search}`, { body: undefined, headers: {}, signal });
+function registry(parts, signal, search = "") {
+  return read("GET", `registry/${parts.map(encodeURIComponent).join("/")}${search}`, { signal });
 }
 
 /**
@@ -44,53 +47,70 @@ function read(parts, signal, search = "") {
  */
 export async function subjects({ main, query, signal }) {
   const contains = query.get("contains") ?? "";
-  /** @type {string[]} */
-  const all = await read(["subjects"], signal);
-  const matching = all.filter((name) => name > (query.get("after") ?? "") && name.toLowerCase().includes(contains.toLowerCase())).sort();
-  const shown = matching.slice(0, PAGE_SIZE);
   const empty = contains ? "No matching subjects." : "There are no schemas yet. Serializers, the command line and the form below add them.";
-  const list = new Table("Subjects", SUBJECT_COLUMNS, (/** @type {Version} */ row) => row.subject, empty);
-  list.update(await Promise.all(shown.map((name) => read(["subjects", name, "versions", "latest"], signal))));
-  main.append(nameFilter("schemas", contains), list.element);
-  if (matching.length > PAGE_SIZE) {
+  const list = new Table("Subjects", SUBJECT_COLUMNS, (/** @type {Version} */ row) => row.subject, unlessHidden("subjects", empty));
+  const pages = h("p", { class: "pages" });
+
+  const age = await snapshot(signal, async () => {
+    /** @type {string[]} */
+    const all = await registry(["subjects"], signal);
+    const matching = all.filter((name) => name > (query.get("after") ?? "") && name.toLowerCase().includes(contains.toLowerCase())).sort();
+    const shown = matching.slice(0, PAGE_SIZE);
+    list.update(await Promise.all(shown.map((name) => registry(["subjects", name, "versions", "latest"], signal))));
     const href = `#/schemas?${new URLSearchParams({ contains, after: shown[PAGE_SIZE - 1] })}`;
-    main.append(h("p", { class: "pages" }, h("a", { href }, "Next page")));
-  }
-  main.append(registerForm(null, signal));
+    pages.replaceChildren(matching.length > PAGE_SIZE ? h("a", { href }, "Next page") : "");
+  });
+  main.append(nameFilter("schemas", contains), age, list.element, pages, registerForm(null, signal));
 }
 
 /**
  * @param {import("./refresh.js").Page} page
  * @returns {Promise<void>}
  */
-export async function subject({ main, name, query, signal }) {
-  /** @type {[number[], Version, { compatibilityLevel: string }]} */
-  const [numbers, version, config] = await Promise.all([
-    read(["subjects", name, "versions"], signal),
-    read(["subjects", name, "versions", query.get("version") ?? "latest"], signal),
-    read(["config", name], signal, "?defaultToGlobal=true"),
-  ]);
-  const choices = numbers.map((number) => [number, String(number)]);
+export async function subject(page) {
+  const { main, name, query, signal } = page;
+  const content = h("div", null);
+  /** @type {Version | null} */
+  let version = null;
+
+  const age = await snapshot(signal, async () => {
+    const found = await registry(["subjects", name, "versions", query.get("version") ?? "latest"], signal);
+    content.replaceChildren(...(await versionView(page, found)));
+    version = found;
+  });
+  main.append(age, content, registerForm(version, signal));
+}
+
+/**
+ * @param {import("./refresh.js").Page} page
+ * @param {Version} version
+ * @returns {Promise<HTMLElement[]>}
+ */
+async function versionView({ name, query, signal }, version) {
   const compared = query.get("compare") ?? "";
+  /** @type {[number[], { compatibilityLevel: string }, Version | null]} */
+  const [numbers, config, before] = await Promise.all([
+    registry(["subjects", name, "versions"], signal),
+    registry(["config", name], signal, "?defaultToGlobal=true"),
+    compared ? registry(["subjects", name, "versions", compared], signal) : null,
+  ]);
+
+  const choices = numbers.map((number) => [number, String(number)]);
   const select = h("select", null, options(choices, version.version));
   const other = h("select", null, options([["", "none"], ...choices], Number(compared)));
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
     location.hash = `${versionHref(name, Number(select.value))}&compare=${other.value}`;
   };
-  main.append(
+  const references = new Table("References", REFERENCE_COLUMNS, (/** @type {Reference} */ row) => row.name);
+  references.update(version.references ?? []);
+
+  return [
     h("form", { class: "row", submit }, field("Version", select, null), field("Compare with", other, null), h("button", null, "Show")),
     definitions([["Type", typeOf(version)], ["Id", String(version.id)], ["Compatibility", config.compatibilityLevel]]),
-  );
-  if (compared) {
-    const before = await read(["subjects", name, "versions", compared], signal);
-    main.append(h("h2", null, `From version ${before.version} to ${version.version}`), changes(before.schema, version.schema));
-  }
-  main.append(h("h2", null, `Version ${version.version}`), ...part("Schema", encode(version.schema), "Text"));
-  if (version.references) {
-    const references = new Table("References", REFERENCE_COLUMNS, (/** @type {Reference} */ row) => row.name);
-    references.update(version.references);
-    main.append(h("h2", null, "References"), references.element);
-  }
-  main.append(registerForm(version, signal));
+    ...(before ? [h("h2", null, `From version ${before.version} to ${version.version}`), changes(before.schema, version.schema)] : []),
+    h("h2", null, `Version ${version.version}`),
+    ...part("Schema", encode(version.schema), "Text"),
+    ...(version.references ? [h("h2", null, "References"), references.element] : []),
+  ];
 }

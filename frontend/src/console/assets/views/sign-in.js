@@ -1,8 +1,10 @@
 // The sign-in page: a form for an access token, and single sign-on if the cluster offers it.
 
-import { call, get, logIn, path, signIn } from "../api.js";
-import { Outcome, field, h, onSubmit } from "../dom.js";
+import { onSubmit } from "../actions/action.js";
+import { get, logIn, signIn } from "../api.js";
+import { failure, field, h } from "../dom.js";
 import { withCode } from "../values/words.js";
+import { LIMITS, textInput } from "./inputs.js";
 
 const ATTEMPT = "carnax-sign-in";
 const redirect_uri = location.origin + location.pathname;
@@ -12,33 +14,30 @@ const redirect_uri = location.origin + location.pathname;
  * @param {{ main: HTMLElement, problem: Error | null, signal: AbortSignal, done: () => void }} page
  */
 export async function signInPage({ main, problem, signal, done }) {
-  const input = h("input", { type: "password", required: true, autocomplete: "off", spellcheck: "false", maxlength: "16384" });
-  const outcome = new Outcome();
+  const input = textInput(LIMITS.token, { type: "password", required: true });
   const hint = "Create a token with `carnax token create`. It is kept only until you close this tab.";
   const submit = h("button", { class: "main" }, "Sign in");
-  const form = h("form", { class: "card narrow", autocomplete: "off" }, field("Access token", input, withCode(hint)), submit, outcome.element);
-  onSubmit(form, outcome, async () => {
+  const form = h("form", { class: "card narrow", autocomplete: "off" }, field("Access token", input, withCode(hint)), submit);
+  onSubmit(form, async () => {
     const text = input.value.trim();
     if (!/^[\x21-\x7e]+$/.test(text)) throw new Error("invalid token: expected carnax_ID_SECRET");
     signIn(text);
-    await call("GET", path(["topics"], { limit: 1 }));
+    await get(["topics"], { limit: 1 }, undefined);
     done();
   });
-  main.append(h("h1", null, "Sign in"), form);
-  if (problem) outcome.failed(problem);
+  main.append(h("h1", null, "Sign in"), h("div", { class: "narrow" }, problem && failure(problem)), form);
   input.focus();
   // If the provider is unavailable, its button says so.
   const isOffered = await begin(signal).then(Boolean, (error) => error.status === 503);
   if (!isOffered || signal.aborted) return;
   const button = h("button", { class: "main", id: "single-sign-on" }, "Continue with single sign-on");
   const provider = h("form", { class: "card narrow" }, button);
-  onSubmit(provider, outcome, async () => {
+  onSubmit(provider, async () => {
     const attempt = await begin(signal);
     sessionStorage.setItem(ATTEMPT, JSON.stringify({ ...attempt, page: location.hash }));
     location.assign(attempt.url);
   });
-  outcome.element.classList.add("narrow");
-  form.before(outcome.element, provider);
+  form.before(provider);
   submit.classList.remove("main");
   if (input.value === "") button.focus();
 }

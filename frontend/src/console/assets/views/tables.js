@@ -1,20 +1,22 @@
 // The Iceberg tables of topics, with their backlog and columns.
 
-import { call, get, path } from "../api.js";
-import { Outcome, Table, definitions, field, h, onSubmit, options, pageHref } from "../dom.js";
+import { ask, onSubmit } from "../actions/action.js";
+import { get, path } from "../api.js";
+import { Table, definitions, field, h, options, pageHref } from "../dom.js";
 import { bytes, count, counted, duration, time } from "../format.js";
 import { flagIf, withCode } from "../values/words.js";
-import { ask } from "./dialogs.js";
+import { LIMITS, textInput } from "./inputs.js";
 import { keepCurrent, nextPage } from "./refresh.js";
 import { dryRun, removal } from "./removal.js";
 import { rowPreview } from "./rows.js";
+import { unlessHidden } from "./visibility.js";
 
 const PAGE_SIZE = 200;
 const MODES = { columns: "a column for each field", cdc: "the current rows of Debezium's source", raw: "one column with the bytes" };
 export const ROWS_OUTLIVE = "Rows of a table outlive deleted and expired records. To erase them, run carnax topic erase, or rebuild or drop the table.";
 
 /**
- * @typedef {{ topic: string, mode: string, backlog: number, backlog_ms: number, state?: string, last_event_age_ms?: number }} Summary
+ * @typedef {{ topic: string, mode: string, backlog: number, backlog_ms: number, state: string, last_event_age_ms?: number }} Summary
  * @typedef {{ kind: string, column: string | null, message: string, repair: string }} Cause
  * @typedef {{ state: string, causes: Cause[], failed_values: Record<string, number> }} Condition
  * @typedef {{ name: string, type: string, field?: string }} Column
@@ -29,13 +31,13 @@ const mode = (table) => (table.mode === "off" ? "paused" : table.mode);
  * A paused table is stopped on purpose.
  * @type {(table: Summary) => boolean}
  */
-export const isInDoubt = ({ state = "complete", mode }) => state !== "complete" && mode !== "off";
+export const isInDoubt = ({ state, mode }) => state !== "complete" && mode !== "off";
 
 /** @type {import("./refresh.js").Columns<Summary>} */
 export const TABLE_COLUMNS = [
   { title: "Table", head: true, fixed: true, cell: ({ topic }) => h("a", { href: pageHref("tables", topic) }, topic) },
   { title: "Mode", cell: mode },
-  { title: "Condition", cell: (row) => flagIf(isInDoubt(row), row.mode === "off" ? "paused" : (row.state ?? "")) },
+  { title: "Condition", cell: (row) => flagIf(isInDoubt(row), row.mode === "off" ? "paused" : row.state) },
   { title: "Backlog", number: true, cell: ({ backlog }) => count(backlog) },
   { title: "Behind by", number: true, cell: (row) => duration(row.backlog > 0 ? row.backlog_ms : null) },
   { title: "Idle for", number: true, cell: (row) => duration(row.last_event_age_ms ?? null) },
@@ -59,7 +61,7 @@ const COLUMN_COLUMNS = [
  * @returns {Promise<void>}
  */
 export async function tables(page) {
-  const list = new Table("Tables", TABLE_COLUMNS, (/** @type {Summary} */ row) => row.topic, "No topic has a table.");
+  const list = new Table("Tables", TABLE_COLUMNS, (/** @type {Summary} */ row) => row.topic, unlessHidden("tables", "No topic has a table."));
   const pages = h("p", { class: "pages" });
   const introduction = h("p", null, "A topic can also be an Apache Iceberg table, for DuckDB and other query engines.");
   await keepCurrent(page, [introduction, list.element, pages, enableForm(page.signal)], async () => {
@@ -74,15 +76,22 @@ export async function tables(page) {
  * @returns {HTMLElement}
  */
 function enableForm(signal) {
-  const topic = h("input", { required: true, autocomplete: "off", spellcheck: "false", maxlength: "249" });
+  const topic = textInput(LIMITS.name, { required: true });
   const values = h("select", null, options(Object.entries(MODES), "columns"));
-  const outcome = new Outcome();
   const fields = h("div", { class: "fields" }, field("Topic", topic, null), field("Values", values, null));
-  const form = h("form", null, h("p", null, ROWS_OUTLIVE), fields, h("button", { class: "main" }, "Enable the table"), outcome.element);
-  onSubmit(form, outcome, async () => {
+  const form = h("form", null, h("p", null, ROWS_OUTLIVE), fields, h("button", { class: "main" }, "Enable the table"));
+  onSubmit(form, async (send) => {
     const name = topic.value.trim();
-    await call("PATCH", path(["topics", name], null), { body: { config: { "table.mode": values.value } }, headers: {}, signal });
-    location.hash = pageHref("tables", name);
+    const body = { config: { "table.mode": values.value } };
+    // The request would change the mode of an existing table.
+    const { tables: [first] } = await get(["tables"], { prefix: name, limit: 1 }, signal);
+    if (first?.topic === name) {
+      const text = `The table ${name} already exists (${mode(first)}). Nothing was changed.`;
+      return { text, isUnexpected: true, more: [h("a", { href: pageHref("topics", name) }, "Its mode is table.mode in the configuration of the topic")] };
+    }
+
+    await send("PATCH", path(["topics", name], null), { body });
+    return { text: `The table ${name} was enabled.`, goTo: pageHref("tables", name) };
   });
   return h("details", { class: "card" }, h("summary", null, "Enable a table"), form);
 }
@@ -111,7 +120,7 @@ export async function table(page) {
     columns.element,
     h("h2", null, "Erasure"),
     h("p", null, ROWS_OUTLIVE),
-    ...actions(page),
+    actions(page.name),
   ];
   await keepCurrent(page, content, async () => {
     /** @type {Details} */
@@ -164,19 +173,19 @@ function statements(found) {
 }
 
 /**
- * @param {import("./refresh.js").Page} page
- * @returns {HTMLElement[]}
+ * @param {string} name
+ * @returns {HTMLElement}
  */
-function actions({ name, signal }) {
-  const outcome = new Outcome();
+function actions(name) {
   const loss = "The rows of all deleted and expired records are lost for good.";
-  const rebuild = confirmed("Rebuild the table", loss, { method: "POST", parts: ["tables", name, "rebuild"] }, ({ backlog }) => {
-    outcome.succeeded(backlog > 0 ? "The rebuild has started." : "The table is rebuilt.");
-  });
-  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", { method: "DELETE", parts: ["tables", name] }, () => {
-    if (!signal.aborted) location.hash = "#/tables";
-  });
-  return [h("p", { class: "buttons" }, rebuild, drop), outcome.element];
+  const rebuild = confirmed("Rebuild the table", loss, { method: "POST", parts: ["tables", name, "rebuild"] }, ({ backlog }) => ({
+    text: backlog > 0 ? "The rebuild has started." : "The table is rebuilt.",
+  }));
+  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", { method: "DELETE", parts: ["tables", name] }, () => ({
+    text: `The table ${name} was dropped.`,
+    goTo: pageHref("tables"),
+  }));
+  return h("p", { class: "buttons" }, rebuild, drop);
 }
 
 /**
@@ -184,11 +193,12 @@ function actions({ name, signal }) {
  * @param {string} label
  * @param {string} warning
  * @param {import("./removal.js").Request} request
- * @param {(response: any) => void} done
+ * @param {(response: any) => import("../actions/action.js").Result} report
  * @returns {HTMLElement}
  */
-function confirmed(label, warning, request, done) {
-  const action = () => call(request.method, path(request.parts, null)).then(done);
-  const click = () => ask({ title: `${label}?`, content: [h("p", null, warning), removal(dryRun(request))], button: label, action });
+function confirmed(label, warning, request, report) {
+  /** @type {import("../actions/action.js").Run} */
+  const run = async (send) => report((await send(request.method, path(request.parts, null))).body);
+  const click = () => ask({ title: `${label}?`, content: [h("p", null, warning), removal(dryRun(request))], button: label, run });
   return h("button", { type: "button", click }, label);
 }

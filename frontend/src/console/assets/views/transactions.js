@@ -1,10 +1,12 @@
 // The open transactions of Kafka producers, for which readers wait.
 
-import { call, get, path } from "../api.js";
-import { Outcome, Table, dialog, h, onSubmit, pageHref } from "../dom.js";
+import { actionButton, onSubmit } from "../actions/action.js";
+import { get, path } from "../api.js";
+import { Table, dialog, h, pageHref } from "../dom.js";
 import { count, duration, time } from "../format.js";
 import { keepCurrent, nextPage } from "./refresh.js";
 import { dryRun, removal } from "./removal.js";
+import { unlessHidden } from "./visibility.js";
 
 const PAGE_SIZE = 200;
 
@@ -18,19 +20,18 @@ const PAGE_SIZE = 200;
  * @returns {Promise<void>}
  */
 export async function transactions(page) {
-  const outcome = new Outcome();
   /** @type {import("./refresh.js").Columns<Transaction>} */
   const columns = [
     { title: "Transactional id", head: true, cell: (row) => row.transactional_id },
     { title: "Open for", number: true, cell: (row) => duration(row.open_ms) },
     { title: "Timeout", number: true, cell: (row) => duration(row.timeout_ms) },
     { title: "Started", cell: (row) => time(row.started) },
-    { title: "Details", fixed: true, cell: (row) => detailsButton(row.transactional_id, outcome, page.signal) },
+    { title: "Details", fixed: true, cell: (row) => detailsButton(row.transactional_id, page.signal) },
   ];
-  const table = new Table("Open transactions", columns, (/** @type {Transaction} */ row) => row.transactional_id, "No transaction is open.");
+  const table = new Table("Open transactions", columns, (/** @type {Transaction} */ row) => row.transactional_id, unlessHidden("transactions", "No transaction is open."));
   const pages = h("p", { class: "pages" });
   const introduction = h("p", null, "Readers of a partition wait at the first record of an open transaction, until it commits or aborts.");
-  await keepCurrent(page, [introduction, outcome.element, table.element, pages], async () => {
+  await keepCurrent(page, [introduction, table.element, pages], async () => {
     const list = await get(["transactions"], { open: true, after: page.query.get("after"), limit: PAGE_SIZE }, page.signal);
     table.update(list.transactions);
     pages.replaceChildren(...nextPage("transactions", list.next_after));
@@ -39,22 +40,19 @@ export async function transactions(page) {
 
 /**
  * @param {string} id
- * @param {Outcome} outcome
  * @param {AbortSignal} signal
  * @returns {HTMLElement}
  */
-function detailsButton(id, outcome, signal) {
-  const click = () => showDetails(id, outcome, signal).catch((error) => outcome.failed(error));
-  return h("button", { type: "button", "aria-label": `Details of ${id}`, click }, "Details");
+function detailsButton(id, signal) {
+  return actionButton("Details", () => showDetails(id, signal), { "aria-label": `Details of ${id}` });
 }
 
 /**
  * @param {string} id
- * @param {Outcome} pageOutcome
  * @param {AbortSignal} signal
  * @returns {Promise<void>}
  */
-async function showDetails(id, pageOutcome, signal) {
+async function showDetails(id, signal) {
   /** @type {Transaction & { partitions: Partition[], groups: string[] }} */
   const found = await get(["transactions", id], null, signal);
   /** @type {import("./refresh.js").Columns<Partition>} */
@@ -65,16 +63,14 @@ async function showDetails(id, pageOutcome, signal) {
   ];
   const partitions = new Table("Partitions", columns, (/** @type {Partition} */ row) => `${row.topic} ${row.partition}`, "It has no partitions.");
   partitions.update(found.partitions);
-  const outcome = new Outcome();
   const warning = "An abort discards its records, and its producer has to start again. If Flink has made a checkpoint of it, they are lost.";
   const loss = removal(dryRun({ method: "POST", parts: ["transactions", id, "abort"], body: { number: found.number } }));
-  const form = h("form", null, h("p", null, warning), loss, h("button", { class: "danger" }, "Abort the transaction"), outcome.element);
+  const form = h("form", null, h("p", null, warning), loss, h("button", { class: "danger" }, "Abort the transaction"));
   const groups = h("p", null, found.groups.length > 0 ? `Offsets of the groups: ${found.groups.join(", ")}` : "");
-  const shown = dialog("Transaction", h("p", { class: "mono name" }, id), partitions.element, groups, form);
-  onSubmit(form, outcome, async () => {
+  dialog("Transaction", h("p", { class: "mono name" }, id), partitions.element, groups, form);
+  onSubmit(form, async (send) => {
     // The number spares a later transaction of the same id.
-    const { aborted } = await call("POST", path(["transactions", id, "abort"], null), { body: { number: found.number }, headers: {}, signal });
-    shown.close();
-    pageOutcome.succeeded(aborted ? "The transaction is aborted." : "The transaction had already ended.");
+    const { body } = await send("POST", path(["transactions", id, "abort"], null), { body: { number: found.number } });
+    return body.aborted ? { text: "The transaction is aborted." } : { text: "The transaction had already ended.", isUnexpected: true };
   });
 }
