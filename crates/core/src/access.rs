@@ -239,9 +239,8 @@ impl Grant {
         self.groups.iter().try_for_each(|names| check_names(names, is_group_text))
     }
 
-    /// Whether the grant names groups in a way that versions before feature level 12 refuse, and later ones accept.
-    // The name is released, and so cannot say what it tests.
-    pub fn has_level_12(&self) -> bool {
+    /// Whether the grant names groups in a way that feature level 12 introduced.
+    pub fn has_free_group_names(&self) -> bool {
         self.groups.as_ref().is_some_and(|names| !is_plain(names.text()) && is_group_text(names.text()))
     }
 

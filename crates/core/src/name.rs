@@ -90,8 +90,7 @@ name! {
 }
 
 impl GroupName {
-    /// Whether the name has only the characters `A-Z a-z 0-9 . _ : -`. Versions before feature level 12 cannot read
-    /// others.
+    /// Whether the name has only the characters `A-Z a-z 0-9 . _ : -`. Feature level 12 introduced the others.
     pub fn is_plain(&self) -> bool {
         is_plain(&self.0)
     }
@@ -170,7 +169,7 @@ impl TopicPattern {
         if self.has_classes() { classes::matches(&self.0, name) } else { pattern_matches(&self.0, name) }
     }
 
-    /// Whether the pattern has classes, which versions before feature level 12 cannot read.
+    /// Whether the pattern has classes, which feature level 12 introduced.
     pub fn has_classes(&self) -> bool {
         self.0.contains('[')
     }

@@ -48,7 +48,7 @@ pub(crate) enum Refusal {
     #[error("entry was not written for this table; delete it, or use another database")]
     Foreign,
     #[error(
-        "metadata file in the format of version 0.5; run `carnax cluster upgrade`, and wait for the next export"
+        "metadata file in the format of version 0.5; wait until a worker has written a new one"
     )]
     FormerFormat,
     #[error("no permission to read the topic")]

@@ -14,8 +14,6 @@ use crate::SourceSlice;
 /// Requests the next rounds of key compaction (linearizable read at the leader).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanCompaction {
-    /// The last partition of the previous plan. Without a lease, later partitions are preferred, so that all get a turn.
-    pub after: Option<TopicPartition>,
     /// The lease of the worker. Concurrent workers get different partitions, and an invalid lease gets an empty plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<LogIndex>,

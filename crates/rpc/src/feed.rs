@@ -19,12 +19,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BidirectionalCall, Callers, TailChanges};
 
-/// Subscribes to all future commits; [`WatchPartitions`](crate::WatchPartitions) subscribes to selected partitions.
-///
-/// The feed is only a hint to read again: it can lag behind and can end at any time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WatchCommits {}
-
 /// A notification of new commits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitNotice {

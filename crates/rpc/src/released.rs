@@ -45,22 +45,6 @@ pub struct UnitExtension {
     pub settlement: Option<UnitSettlement>,
 }
 
-impl UnitExtension {
-    /// Moves the fields out of the units that have them, in order.
-    pub fn take_all(commit: &mut CommitSegments) -> Vec<Self> {
-        let mut extensions = Vec::new();
-        for (segment, content) in (0..).zip(&mut commit.segments) {
-            for (unit, content) in (0..).zip(&mut content.units) {
-                let (transaction, settlement) = (content.transaction.take(), content.settlement.take());
-                if transaction.is_some() || settlement.is_some() {
-                    extensions.push(Self { segment, unit, transaction, settlement });
-                }
-            }
-        }
-        extensions
-    }
-}
-
 impl TryFrom<CommitExtendedSegments> for CommitSegments {
     type Error = Problem;
 

@@ -94,7 +94,7 @@ check_by_name! {
     ListKafkaProducers ListManifests ListPages ListSchemaVersions ListTables ListTokens ListTopics
     ListTransactions ListWakeups LiveFrontends MaintenanceDescription ManifestList MemberAssignment
     MembershipChanged MergePlan NodeStatus OffsetPage OffsetsCommitted OpenKafkaProducer OpenSession
-    OpenTransactionalProducer Orphans PageList PagePlan PageReplaced PartitionFence PlanCompaction PlanFetch
+    OpenTransactionalProducer Orphans PageList PagePlan PageReplaced PartitionFence PlanFetch
     PlanFetches PlanMerge PlanPage PlanTable ProducerDescription PutWakeup RaiseProducerEpoch RankedFrontends
     RegisterSchema RemoveNode ReplaceByPage ReplaceSlices ReportJob ReportUsage RevokeToken RevokedToken
     SchemaVersionPage SchemasFound ScramKeysFound SegmentsCommitted SessionOpened SetFencingToken
@@ -103,7 +103,7 @@ check_by_name! {
     TokenFound TokenPage TokenTouched TopicDescription TopicPage TouchToken TransactionAborted
     TransactionDescription TransactionEnded TransactionPage TransactionStatus TransactionalProducerOpened
     TransferLeadership TrimPartition TrimmedPartition UnitCommit UpgradeCluster UsageDescription UsageReported
-    WakeupDescription WakeupList WatchCommits WatchPartitions
+    WakeupDescription WakeupList WatchPartitions
 }
 
 #[test]

@@ -7,6 +7,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::concern::Concern;
 use carnax_rpc::{
     AddNode, ClusterStatus, FetchFrom, FetchPlan, PlanFetch, PlanFetches, TopicRef, TransferLeadership,
 };
@@ -217,6 +218,11 @@ fn operators_can_transfer_leadership_and_remove_nodes() {
     });
 }
 
+fn has_concern(status: &ClusterStatus, text: &str) -> bool {
+    let concerns = Concern::of_status(status, Duration::MAX);
+    concerns.iter().any(|concern| concern.sentence(true, true).contains(text))
+}
+
 #[test]
 fn an_unreachable_voter_is_reported_and_without_a_quorum_no_node_leads() {
     simulate(async {
@@ -225,12 +231,11 @@ fn an_unreachable_voter_is_reported_and_without_a_quorum_no_node_leads() {
         cluster.kill_node(first);
         let dead = cluster.nodes[first].address.clone();
         let reports_it = |status: &ClusterStatus| {
-            status.leader.is_some() && status.concerns().iter().any(|concern| concern.contains(&dead))
+            status.leader.is_some() && has_concern(status, &dead)
         };
         cluster.wait("the new leader reports the unreachable voter", reports_it).await;
 
-        let leaderless =
-            |status: &ClusterStatus| status.concerns().iter().any(|c| c.starts_with("no metadata leader"));
+        let leaderless = |status: &ClusterStatus| has_concern(status, "no metadata leader");
         let second = cluster.leader().await;
         cluster.kill_node(second);
         cluster.wait("the last follower reports no leader", leaderless).await;

@@ -130,7 +130,7 @@ fn a_grant_names_groups_with_any_text() {
         [("group:group/a:b", false), ("group:group/$Default", true), ("group:group/team/b ä*", true)]
     {
         let grant: Grant = text.parse().unwrap();
-        assert_eq!((grant.to_string().as_str(), grant.has_level_12()), (text, is_wider));
+        assert_eq!((grant.to_string().as_str(), grant.has_free_group_names()), (text, is_wider));
     }
     for wrong in ["a*", "a+b", "a\nb"] {
         assert!(grant(&[Operation::Group], None, Some(wrong), false).check().is_err(), "{wrong:?}");

@@ -36,7 +36,7 @@ pub struct StateComparison {
 pub struct NodeChecksum {
     /// The node id.
     pub node: NodeId,
-    /// Absent if the node is not reachable, does not support checksums, or did not apply the entry in time.
+    /// Absent if the node is not reachable, or did not apply the entry in time.
     pub state: Option<StateChecksum>,
 }
 

@@ -42,17 +42,16 @@ pub struct ClusterStatus {
     /// Whether the disk of the node is nearly full, so that it proposes no commands.
     #[serde(default)]
     pub disk_full: bool,
-    /// The feature level of the cluster, supported by all nodes. Absent if the node does not report it.
+    /// The feature level of the cluster, supported by all nodes. Absent while the state of the node is empty.
     #[serde(default)]
     pub feature_level: Option<u32>,
     /// The highest level that the node supports.
     #[serde(default)]
     pub feature_level_max: Option<u32>,
-    /// The latest checksums of the node's state, by log entry. Absent
-    /// if the node does not report them.
+    /// The latest checksums of the node's state, by log entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksums: Option<Vec<StateChecksum>>,
-    /// Maximum number of slices; beyond it, appends are rejected. Absent if the node has no such limit.
+    /// Maximum number of slices; beyond it, appends are rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slices_max: Option<u64>,
     /// How long log entries have waited for the backup, in seconds; only known to a leader with a backup.
@@ -66,58 +65,6 @@ pub struct ClusterStatus {
 impl ClusterStatus {
     /// Time without messages after which a node is considered down. Raft sends several messages per second.
     pub const SILENCE_MAX: Duration = Duration::from_secs(5);
-
-    /// Percentage of [`slices_max`](Self::slices_max) at which the number of slices is reported as a problem.
-    const SLICES_CONCERN_PERCENT: u64 = 80;
-
-    /// Problems that need the attention of an operator. Only the leader knows which nodes are unreachable.
-    pub fn concerns(&self) -> Vec<String> {
-        let mut concerns = Vec::new();
-        if self.cluster.is_none() {
-            concerns.push("metadata cluster not bootstrapped yet".to_owned());
-        } else if self.leader.is_none() {
-            concerns.push("no metadata leader: most voters are down or unreachable".to_owned());
-        }
-        let voters = self.nodes.iter().filter(|node| node.role == NodeRole::Voter).count();
-        if (voters as u64) < self.voters_wanted.into() {
-            let wanted = self.voters_wanted;
-            concerns
-                .push(format!("too few voting metadata nodes: {voters}, the bootstrap list has {wanted}"));
-        }
-        if let Some(node) = self.answered_by.filter(|_| self.disk_full) {
-            concerns.push(format!("disk of metadata node {node} nearly full: no writes are accepted"));
-        }
-        for node in &self.nodes {
-            let silence = Duration::from_millis(node.last_heard_millis.unwrap_or_default());
-            if silence > Self::SILENCE_MAX {
-                let NodeStatus { node, address, .. } = node;
-                let seconds = silence.as_secs();
-                concerns.push(format!("metadata node {node} at {address} unreachable for {seconds} s"));
-            }
-        }
-        let slices = self.slices;
-        if let Some(max) = self.slices_max
-            && slices.saturating_mul(100) >= max.saturating_mul(Self::SLICES_CONCERN_PERCENT)
-        {
-            concerns.push(format!(
-                "merge backlog: {slices} slices in memory, appends are rejected above {max} (slices.max)"
-            ));
-        }
-        concerns
-    }
-
-    /// Recommended actions that are not related to a problem. Only the leader knows the feature levels of all nodes.
-    pub fn notices(&self) -> Vec<String> {
-        let supported_by_all = self.nodes.iter().map(|node| node.feature_level_max).min().flatten();
-        let newer = supported_by_all.zip(self.feature_level).filter(|(supported, level)| supported > level);
-        let notice = newer.map(|(supported, level)| {
-            format!(
-                "the cluster is at feature level {level}, but all its nodes support level {supported}: run `carnax \
-                 cluster upgrade` to activate the corrections and features of the newer level"
-            )
-        });
-        notice.into_iter().collect()
-    }
 }
 
 /// A node of the cluster.
@@ -211,6 +158,6 @@ pub struct ListedFrontend {
     /// The address that Kafka clients connect to.
     pub address: String,
     pub zone: Option<String>,
-    /// The load. At 100, the zone needs another frontend. Absent if the frontend does not report it.
+    /// The load. At 100, the zone needs another frontend.
     pub load_percent: Option<u64>,
 }

@@ -380,8 +380,8 @@ pub struct GroupSummary {
     /// last ones; it is empty if the group never had any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol_type: Option<String>,
-    /// Number of records after the committed offsets, in the requested topic or in all topics. Absent if the server
-    /// does not report it.
+    /// Number of records after the committed offsets, in the requested topic or in all topics. Absent if the caller
+    /// may not see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
 }
