@@ -80,6 +80,21 @@ chart_settings() {
   helm template "$scratch/chart" --set "objectStore.url=s3://carnax,$1" --show-only templates/settings.yaml
 }
 
+chart_nodes() {
+  helm template "$scratch/chart" --set "objectStore.url=s3://carnax,$1" --show-only templates/metadata-nodes.yaml
+}
+
+# The tools that refuse a rolling upgrade have the floor of the servers.
+check_floor() {
+  local floor release
+  floor=$(($(sed -n 's/^pub const CURRENT: u32 = \(.*\);$/\1/p' ../crates/rpc/src/level.rs) - 1))
+  release=$(tail -n 1 ../testing/released/releases.txt | cut -d ' ' -f 2)
+
+  diff <(echo "FLOOR = $floor") <(grep '^FLOOR = ' deploy/upgrade.py)
+  diff <(echo "floor=$floor") <(grep '^floor=' scripts/replace-metadata-node.sh)
+  diff <(echo "{{- \$previous := \"$release\" }}") <(grep 'previous := ' chart/templates/checks.yaml)
+}
+
 check_chart() {
   local values version
   version=$(sed -n 's/^version = "\(.*\)"$/\1/p' ../Cargo.toml)
@@ -100,12 +115,14 @@ check_chart() {
       return 1
     fi
   done
-  # An upgrade from version 0.6 with --reuse-values has no such value.
+  # An upgrade with --reuse-values lacks the values that are newer than its release.
   diff <(chart_settings durability=) <(chart_settings durability=null)
   [[ $(chart_settings durability=quorum) == *'CARNAX_TOPIC_DEFAULT_DURABILITY: "quorum"'* ]]
+  [[ $(chart_nodes metadata.featureLevelMax=16) == *'CARNAX_FEATURE_LEVEL_MAX, value: "16"'* ]]
+  [[ $(chart_nodes metadata.featureLevelMax=null) != *CARNAX_FEATURE_LEVEL_MAX* ]]
   scripts/generate-manifests.sh "$scratch/kubernetes"
   diff --recursive kubernetes "$scratch/kubernetes" || { echo "outdated manifests: run infra/scripts/generate-manifests.sh" >&2; return 1; }
-  { echo ---; kubectl kustomize kubernetes; echo ---; kubectl kustomize kubernetes/tls; } >>"$scratch/objects.yaml"
+  { echo ---; kubectl kustomize kubernetes/tls; } >>"$scratch/objects.yaml"
   kubernetes-validate --strict --quiet "$scratch/objects.yaml"
 }
 
@@ -121,6 +138,7 @@ python3 package/test_units.py
 check_other_clouds
 check_cluster_name
 check_low_latency
+check_floor
 
 if has terraform; then
   terraform fmt -check -recursive -diff .

@@ -41,6 +41,8 @@ x-metadata-environment: &metadata-environment
   CARNAX_BOOTSTRAP: *nodes
   # Taken from your shell. With `quorum`, small appends to new topics take a few milliseconds: docs/kafka/README.md.
   CARNAX_TOPIC_DEFAULT_DURABILITY:
+  # Also from your shell. It holds the feature level after an upgrade: docs/operate/upgrades.md.
+  CARNAX_FEATURE_LEVEL_MAX:
   # All containers run on one machine. For several machines, see docs/security/tls.md.
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"
 

@@ -11,8 +11,6 @@ permissions: {}
 
 env:
   REGISTRY: ghcr.io/${{ github.repository_owner }}
-  # The one image also has the names that manifests before version 0.6 use.
-  NAMES: carnax carnax-frontend carnax-metadata-node
 
 jobs:
   checks:
@@ -124,11 +122,9 @@ jobs:
         if: github.ref_type == 'tag'
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          for image in $NAMES; do
-            name=${REGISTRY,,}/$image:${GITHUB_REF_NAME#v}-$ARCHITECTURE
-            docker tag carnax:local "$name"
-            docker push "$name"
-          done
+          name=${REGISTRY,,}/carnax:${GITHUB_REF_NAME#v}-$ARCHITECTURE
+          docker tag carnax:local "$name"
+          docker push "$name"
         env:
           ARCHITECTURE: ${{ matrix.architecture }}
           TOKEN: ${{ github.token }}
@@ -146,10 +142,8 @@ jobs:
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          for image in $NAMES; do
-            name=${REGISTRY,,}/$image:${GITHUB_REF_NAME#v}
-            docker buildx imagetools create --tag "$name" "$name-x86_64" "$name-arm64"
-          done
+          name=${REGISTRY,,}/carnax:${GITHUB_REF_NAME#v}
+          docker buildx imagetools create --tag "$name" "$name-x86_64" "$name-arm64"
           sed --in-place "s|^  registry: .*|  registry: ${REGISTRY,,}|" infra/chart/values.yaml
           helm package infra/chart
           helm push "carnax-${GITHUB_REF_NAME#v}.tgz" "oci://${REGISTRY,,}/charts"

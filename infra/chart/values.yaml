@@ -51,6 +51,8 @@ metadata:
   # false lets nodes share a machine: only for tests.
   onePerMachine: true
   storage: { size: 20Gi, className: "" }
+  # Holds the feature level, so that the cluster can return to the previous release (docs/operate/upgrades.md). With 0, the level rises by itself.
+  featureLevelMax: 0
   cpu: 1
   memoryGiB: 2
   imageTag: ""

@@ -33,7 +33,10 @@ def up(target: Target, programs: Path | None) -> None:
     target.check_packages(built, workers)
     rehearse(built.command_line(), target.manifest, target.environment())
     if "function_url" in (outputs := target.outputs()):
-        declarations.check_against_cluster(target.command_line(built, outputs), target.manifest)
+        deployed = target.command_line(built, outputs)
+        if not target.options.replaces_all_at_once:
+            upgrade.check_rolling_upgrade(deployed, target)
+        declarations.check_against_cluster(deployed, target.manifest)
 
     with target.locked():
         outputs = target.apply(built, target.manifest.variables() | {"architecture": built.architecture, "workers": workers})

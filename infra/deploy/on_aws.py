@@ -203,6 +203,9 @@ class OnAws(Target):
         }
         variables |= self.manifest.aws | self.access()
         plan = self.plan_in_suitable_zones(variables)
+        replacements = upgrade.replacements_at_once(plan) if self.options.replaces_all_at_once else []
+        if replacements:
+            plan = self.terraform.plan(*replacements)
         self.check_plan(plan)
         if self.options.shows_plan:
             self.terraform.show_plan()
@@ -211,7 +214,8 @@ class OnAws(Target):
         if "function_url" in outputs:
             carnax = self.command_line(programs, outputs)
             upgrade.check_level(carnax, programs)
-            nodes = [] if self.options.keeps_nodes else upgrade.nodes_to_replace(plan, carnax, self.options.broken_nodes)
+            if not self.options.keeps_nodes and not self.options.replaces_all_at_once:
+                nodes = upgrade.nodes_to_replace(plan, carnax, self.options.broken_nodes)
         warn_of_senders(plan)
         rights = summary.rights(self.manifest)
         if new_rights := [right for right in rights if right not in self.record.get("rights", [])]:
@@ -234,7 +238,7 @@ class OnAws(Target):
         if needs_permission := upgrade.replaces_public_permission(plan):
             # Terraform cannot show a plan that omits instances in the format of an older provider.
             self.apply_plan(self.terraform.plan(upgrade.ONLY_PUBLIC_PERMISSION, upgrade.ONLY_NODES), plan)
-        self.apply_plan(self.terraform.plan() if needs_bucket or nodes or needs_permission else plan, plan)
+        self.apply_plan(self.terraform.plan(*replacements) if needs_bucket or nodes or needs_permission else plan, plan)
         upgrade.start_stopped_nodes(self.instances(), self.aws)
         return self.state_bucket.state().outputs()
 

@@ -36,8 +36,7 @@ class Plan:
 
 def check_losses(plan: Plan, aws: Aws) -> None:
     for change in plan.changes("delete"):
-        # A resource is tainted if its creation was interrupted, so it was never used.
-        if change["type"] in NEVER_DELETED and change.get("action_reason") != "replace_because_tainted":
+        if change["type"] in NEVER_DELETED and not is_harmless(change):
             raise Failure(f"the change would delete {change['address']}: undo it, or create another deployment")
 
     if losses := [f"  {url}: {messages}\n" for url in deleted_queues(plan) if (messages := messages_in(url, aws))]:
@@ -45,6 +44,12 @@ def check_losses(plan: Plan, aws: Aws) -> None:
             f"the change would delete SQS queues that have messages:\n{''.join(losses)}"
             "Stop their senders, and keep their entries until they are empty, or discard the messages with `aws sqs purge-queue --queue-url URL`."
         )
+
+
+def is_harmless(deletion: Json) -> bool:
+    """A resource is tainted if its creation was interrupted, so it was never used. An instance that is replaced on request keeps its volume."""
+    reason = deletion.get("action_reason")
+    return bool(reason == "replace_because_tainted" or (reason == "replace_by_request" and deletion["type"] == "aws_instance"))
 
 
 def warn_of_senders(plan: Plan) -> None:

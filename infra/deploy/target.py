@@ -28,6 +28,7 @@ class Options:
     shows_plan: bool = False
     broken_nodes: tuple[str, ...] = ()
     step_seconds: int = 420
+    replaces_all_at_once: bool = False
 
 
 class Target(abc.ABC):

@@ -1,6 +1,8 @@
-"""Goal: a broken metadata node can be replaced, and a working one only if the cluster keeps its majority. `test_replacement.py FOLDER_OF_CARNAX`
+"""Goal: a broken metadata node can be replaced, and a working one only if the cluster keeps its majority.
 
 Method: three nodes and a frontend run on loopback. A script in place of Terraform asks the test to restart a node with its folder.
+
+    test_replacement.py SERVERS_BELOW_THE_FLOOR SERVERS_OF_THE_PREVIOUS_RELEASE FOLDER_OF_CARNAX
 """
 
 import contextlib
@@ -25,6 +27,8 @@ from harness.waiting import wait_for
 from plan import Plan
 
 PROGRAMS = Path(sys.argv.pop()).resolve()
+PREVIOUS = Path(sys.argv.pop()).resolve()
+UNSUPPORTED = Path(sys.argv.pop()).resolve()
 NODES = ["1", "2", "3"]
 TERRAFORM = """#!/usr/bin/env bash
 case $1 in
@@ -54,11 +58,12 @@ class Replacement(unittest.TestCase):
             self.addCleanup(process.kill)
         # Otherwise, each request to a cluster that is down takes 8 s.
         settings = {"CARNAX_LISTEN": frontend, "CARNAX_METADATA": ",".join(self.addresses), "CARNAX_METADATA_DEADLINE_MS": "3000"}
-        self.processes["frontend"].start([PROGRAMS / "carnax-frontend"], self.store | settings)
-        wait_for("start of the frontend", lambda: urllib.request.urlopen(f"http://{frontend}/healthz", timeout=10)).close()
+        self.frontend_settings = self.store | settings
+        self.start_frontend(PROGRAMS)
 
         self.carnax = CommandLine(PROGRAMS / "carnax", f"http://{frontend}", {})
         self.target = mock.Mock(start_seconds=120, terraform=mock.Mock(root=self.folder, environment={}))
+        self.target.command = lambda *words: " ".join(words)
         self.replaced: list[str] = []
         is_done = threading.Event()
         cloud = threading.Thread(target=self.serve_replacements, args=[is_done])
@@ -107,6 +112,36 @@ class Replacement(unittest.TestCase):
         self.assertIn("no status of the cluster, so it may need node 1", self.output.getvalue())
         self.assertEqual(self.replaced, [])
 
+    def test_a_cluster_below_the_floor_is_only_replaced_at_once(self) -> None:
+        self.start_cluster(UNSUPPORTED)
+        with self.assertRaisesRegex(Failure, "too low for a rolling upgrade: .*; copy the bucket.* up --all-at-once"):
+            upgrade.check_rolling_upgrade(self.carnax, self.target)
+        with self.assertRaises(Failure):
+            self.replace(["1"])
+        self.assertIn("failed: feature level too low for a rolling upgrade", self.output.getvalue())
+        self.assertEqual(self.replaced, [])
+
+        # `up localstack --all-at-once` starts its nodes in this way.
+        self.start_cluster()
+        upgrade.check_rolling_upgrade(self.carnax, self.target)
+        self.carnax.text("doctor")
+
+    def test_an_unfinished_upgrade_must_be_finished_first(self) -> None:
+        self.start_cluster(UNSUPPORTED)
+        self.start_cluster(PREVIOUS)
+        with self.assertRaisesRegex(Failure, "finish the last upgrade with `carnax cluster upgrade"):
+            upgrade.check_rolling_upgrade(self.carnax, self.target)
+
+        def is_raised() -> bool:
+            with contextlib.suppress(Failure):
+                return bool(self.carnax.json("cluster", "upgrade"))
+            return False
+
+        wait_for("the feature level of the previous release", is_raised)
+        upgrade.check_rolling_upgrade(self.carnax, self.target)
+        self.replace(NODES)
+        self.assertEqual(self.replaced, NODES)
+
     def replace(self, nodes: list[str], wait_seconds: int = 120) -> None:
         self.target.start_seconds = wait_seconds
         try:
@@ -120,14 +155,21 @@ class Replacement(unittest.TestCase):
         self.carnax.text("cluster", "settings")
         return upgrade.working_voters(self.carnax.json("cluster", "status")[0]["metadata"])
 
-    def start_cluster(self) -> None:
+    def start_cluster(self, programs: Path = PROGRAMS) -> None:
+        """Replaces the servers that run other programs."""
+        self.start_frontend(programs)
         for node in NODES:
-            self.start_node(node)
+            self.start_node(node, programs)
         checks.wait_for_cluster(self.carnax, self.target)
 
-    def start_node(self, node: str) -> None:
+    def start_frontend(self, programs: Path) -> None:
+        self.processes["frontend"].start([programs / "carnax-frontend"], self.frontend_settings)
+        url = f"http://{self.frontend_settings['CARNAX_LISTEN']}/healthz"
+        wait_for("start of the frontend", lambda: urllib.request.urlopen(url, timeout=10)).close()
+
+    def start_node(self, node: str, programs: Path = PROGRAMS) -> None:
         settings = {"CARNAX_NODE_LISTEN": self.addresses[int(node) - 1], "CARNAX_NODE_HTTP_LISTEN": "127.0.0.1:0", "CARNAX_NODE_DIR": "data"}
-        self.processes[node].start([PROGRAMS / "carnax-metadata-node"], self.store | settings | {"CARNAX_BOOTSTRAP": ",".join(self.addresses)})
+        self.processes[node].start([programs / "carnax-metadata-node"], self.store | settings | {"CARNAX_BOOTSTRAP": ",".join(self.addresses)})
 
     def serve_replacements(self, is_done: threading.Event) -> None:
         request = self.folder / "request"

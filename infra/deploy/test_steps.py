@@ -4,6 +4,7 @@ Method: shell scripts in place of `aws`, `terraform` and Python record their cal
 """
 
 import contextlib
+import dataclasses
 import io
 import json
 import os
@@ -20,6 +21,7 @@ import removal
 from commands import Failure
 from manifest import Manifest
 from on_aws import PACKAGE_BYTES_MAX, OnAws
+from plan import Plan
 from programs import THIS_ARCHITECTURE, Programs
 from record import Record
 from state import State
@@ -70,6 +72,31 @@ class Steps(unittest.TestCase):
         with self.assertRaisesRegex(Failure, "package of the worker mail too large: 52428801 bytes, limit 52428800"):
             self.target.check_packages(Programs(self.folder, THIS_ARCHITECTURE), {"mail": {"zip": str(package)}})
         self.assertEqual(self.calls("terraform") + self.calls("aws"), [])
+
+    def test_one_confirmed_plan_replaces_all_outdated_nodes_and_the_functions(self) -> None:
+        def plan(*arguments: str) -> Plan:
+            change = {"actions": ["delete", "create"], "before": {"instance_type": "t4g.small"}, "after": {}}
+            replaced = [argument.removeprefix("-replace=") for argument in arguments]
+            changes = [{"address": each, "type": "aws_instance", "action_reason": "replace_by_request", "change": change} for each in replaced]
+            return Plan({"resource_changes": changes, "output_changes": {"outdated_metadata_nodes": {"after": ["1", "3"]}}})
+
+        self.script("aws", """echo '{"Contents": ["SHA256SUMS"]}' """)
+        target = self.target
+        target.options = dataclasses.replace(target.options, is_confirmed=False, replaces_all_at_once=True)
+        target.terraform = mock.Mock(plan=mock.Mock(side_effect=plan), add_package=lambda name, _: name)
+        target.record = Record(None, lambda _: None)
+        vars(target).update(caller="arn:aws:iam::000000000000:role/caller", state_bucket=mock.Mock())
+        programs = mock.Mock(version=lambda: "1")
+
+        with mock.patch("builtins.input", return_value="no"), self.assertRaisesRegex(Failure, "not confirmed"):
+            target.apply(programs, {"workers": {}})
+        self.assertIn("the metadata nodes 1, 3 are replaced at once", self.progress.getvalue())
+        target.terraform.apply_plan.assert_not_called()
+
+        with mock.patch("builtins.input", return_value="yes"):
+            target.apply(programs, {"workers": {}})
+        target.terraform.plan.assert_called_with(*(f'-replace=module.metadata_cluster.aws_instance.node["{node}"]' for node in "13"))
+        target.terraform.apply_plan.assert_called_once()
 
     def test_requirements_are_resolved_by_the_python_of_the_runtime(self) -> None:
         self.script("python3.99", '[[ $3 != install ]] || mkdir -p "$6"')

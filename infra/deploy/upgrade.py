@@ -1,4 +1,4 @@
-"""The steps of docs/operate/upgrades.md: the metadata nodes come before the functions, and the user raises the feature level."""
+"""The steps of docs/operate/upgrades.md: the metadata nodes come before the functions, unless the cluster is too old for that."""
 
 import contextlib
 import os
@@ -14,6 +14,27 @@ from target import Target
 ONLY_NODES = "-target=module.metadata_cluster"
 ONLY_PUBLIC_PERMISSION = "-target=module.frontend_lambda.aws_lambda_permission.invoke_through_url"
 HEARD_MILLIS_MAX = 2000
+# The lowest feature level that this release serves.
+FLOOR = 16
+
+
+def check_rolling_upgrade(carnax: CommandLine, target: Target) -> None:
+    """Below the floor, the first new node would be isolated from the old ones, or the cluster would refuse its old functions."""
+    try:
+        metadata = carnax.json("cluster", "status", "--timeout=20")[0]["metadata"]
+    except Failure:
+        # The apply may repair the cluster.
+        return
+
+    level = metadata.get("feature_level")
+    if level is None or level >= FLOOR:
+        return
+
+    problem = f"feature level too low for a rolling upgrade: {level}, minimum {FLOOR}"
+    at_once = f"{target.command('up', '--all-at-once')}, which replaces all metadata nodes and functions with an outage"
+    if metadata["feature_level_max"] >= FLOOR:
+        raise Failure(f"{problem}; finish the last upgrade with `carnax cluster upgrade --endpoint {carnax.endpoint}`, or run {at_once}")
+    raise Failure(f"{problem}; copy the bucket, which is the only way back, and run {at_once} (docs/operate/upgrades.md)")
 
 
 def check_level(carnax: CommandLine, programs: Programs) -> None:
@@ -61,6 +82,14 @@ def nodes_to_replace(plan: Plan, carnax: CommandLine, broken: Iterable[str] = ()
     return nodes
 
 
+def replacements_at_once(plan: Plan) -> list[str]:
+    """The arguments with which one plan replaces all outdated nodes. It needs no status, so it can continue an interrupted run."""
+    nodes = plan.output("outdated_metadata_nodes", "after") or []
+    if nodes:
+        step(f"warning: the metadata nodes {', '.join(nodes)} are replaced at once. They keep their volumes, but requests fail for some minutes.")
+    return [f'-replace=module.metadata_cluster.aws_instance.node["{node}"]' for node in nodes]
+
+
 def replace_nodes(nodes: list[str], addresses: list[str], carnax: CommandLine, target: Target) -> None:
     """Broken nodes come first: the script refuses to stop a working one until they are repaired."""
     environment = {name: value for name, value in target.terraform.environment.items() if not re.match("CARNAX_(?!REPLACE_)", name)}
@@ -100,8 +129,11 @@ def remaining_step(carnax: CommandLine, outputs: Json, target: Target) -> str | 
     if nodes := silent_nodes(status["metadata"], outputs.get("metadata_addresses", [])):
         options = [f"--replace-node {node}" for node in nodes]
         return f"warning: metadata nodes do not respond: {', '.join(nodes)}; unless they are starting, run {target.command('up', *options)}"
+    if (held := target.terraform.variables().get("feature_level_max")) is not None:
+        return f"feature_level_max holds the feature level at {held}: remove it for the features of a newer release (docs/operate/upgrades.md)"
     if is_level_behind(status):
-        return f"new features need `carnax cluster upgrade --endpoint {carnax.endpoint}`, which cannot be undone (docs/operate/upgrades.md)"
+        now = f"`carnax cluster upgrade --endpoint {carnax.endpoint}` raises it now"
+        return f"the feature level rises in a day, which ends the way back; {now}, and feature_level_max holds it (docs/operate/upgrades.md)"
     return None
 
 

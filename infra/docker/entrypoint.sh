@@ -3,7 +3,7 @@
 # As variables of the image, they would also open a frontend of a real cluster.
 set -eu
 
-# Before version 0.6, each server had an image that needed no command. In its place, `dev` would acknowledge records that no cluster has.
+# In the place of a server whose command is missing, `dev` would acknowledge records that no cluster has.
 if [ $# -eq 0 ]; then
   if [ -n "${CARNAX_OBJECT_STORE:-}${CARNAX_METADATA:-}${CARNAX_BOOTSTRAP:-}" ]; then
     echo "settings of a cluster, but no command: set the entry point (in Kubernetes, command) to carnax-frontend or carnax-metadata-node," \

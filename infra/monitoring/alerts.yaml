@@ -293,6 +293,15 @@ groups:
       summary: '{{ $labels.instance }} has lost audit events'
       description: Its buffer was full. `carnax audit --action audit.drop` shows how many.
       runbook_url: https://github.com/carnax/carnax/blob/main/docs/operate/runbooks.md#lost-audit-events
+  - alert: CarnaxUpgradeUnfinished
+    expr: max(max_over_time(carnax_metadata_upgrade_unfinished[5m])) == 1
+    for: 3d
+    labels:
+      severity: warning
+    annotations:
+      summary: The upgrade is unfinished
+      description: The feature level has not risen, so the corrections of the new version do not all apply. `carnax cluster status` names the obstacle.
+      runbook_url: https://github.com/carnax/carnax/blob/main/docs/operate/runbooks.md#upgrade
   - alert: CarnaxStandbyStale
     expr: carnax_standby_age_seconds > 120
     for: 1m

@@ -360,6 +360,16 @@
   runbook: lost-audit-events
   no_alarm: Only each frontend counts them.
 
+- alert: CarnaxUpgradeUnfinished
+  # An upgrade finishes by itself after a day. An election does not restart the time of the rule.
+  expr: max(max_over_time(carnax_metadata_upgrade_unfinished[5m])) == 1
+  for: 3d
+  severity: warning
+  summary: The upgrade is unfinished
+  description: The feature level has not risen, so the corrections of the new version do not all apply. `carnax cluster status` names the obstacle.
+  runbook: upgrade
+  no_alarm: The command `carnax-deploy up` reports a held level, and replaces all nodes and functions.
+
 - alert: CarnaxStandbyStale
   # Adapt the limit to what you may lose. It also fires during a long first copy.
   expr: carnax_standby_age_seconds > 120

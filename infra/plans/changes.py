@@ -88,6 +88,7 @@ CHANGES = {
     "client_cidrs": Change(["10.1.0.0/16"], NO_EFFECT),
     "cors_origins": Change(["https://app.example.com"]),
     "destroy_bucket": Change(True),
+    "feature_level_max": Change(16),
     "frontend_instance_type": Change("m7g.large", NO_EFFECT),
     "frontend_plaintext": Change(True, NO_EFFECT),
     "frontend_service": Change(True, together={"frontend_plaintext": True}),
@@ -236,7 +237,7 @@ def check_release(workspace: Workspace) -> None:
     # All values are known now, also those with ids and ARNs.
     assert not (violations := check_plan.check(settled).violations), violations
 
-    # Only templates before version 0.5 plan this.
+    # A module without `ignore_changes` would plan this.
     for node in (1, 2):
         changes_of(settled)[NODE.format(node)]["after"]["instance_type"] = "m7g.large"
     assert unsafe_changes(settled) == [NODE.format(2)], "the script would stop another node"

@@ -26,6 +26,8 @@ deadline=${CARNAX_REPLACE_DEADLINE:-1200}
 down_seconds=$((wait_seconds < 60 ? wait_seconds : 60))
 # The time in which a new instance starts its node.
 boot_seconds=$((deadline < 300 ? deadline : 300))
+# The lowest feature level that nodes of this release serve.
+floor=16
 
 log() { printf '%s %s\n' "$(date -u +%H:%M:%S)" "$*" >&2; }
 fail() { log "failed: $*"; exit 1; }
@@ -57,6 +59,14 @@ voters() {
   jq --arg address "$address" --argjson applied "$applied" -f "$scripts/voters.jq" <<<"$status" | jq -r "$1"
 }
 
+# Below the floor, the new node would not catch up, or the cluster would stop serving its frontends.
+check_level() {
+  local level
+  level=$(jq '.metadata.feature_level // empty' <<<"$status")
+  [[ -z $level ]] || ((level >= floor)) ||
+    fail "feature level too low for a rolling upgrade: $level, minimum $floor; see docs/operate/aws.md#new-versions, or repair the node with the script of its release"
+}
+
 # Fails unless the node can stop without harm within `wait_seconds`, or the cluster has been down for $1 seconds.
 wait_until_harmless() {
   local until=$((SECONDS + wait_seconds)) down_since="" applied="" obstacle
@@ -65,6 +75,7 @@ wait_until_harmless() {
     [[ $state == down ]] || down_since=""
     case $state in
       led)
+        check_level
         applied=${applied:-$(jq .metadata.applied <<<"$status")}
         id=$(voters '.id // empty')
         obstacle=$(voters '.awaited | join(", ")')

@@ -17,6 +17,7 @@ metadata:
     volumes: [{ name: google, secret: { secretName: google } }]
     volumeMounts: [{ name: google, mountPath: /etc/google }]
   replicas: 5
+  featureLevelMax: 16
   storage: { className: fast }
 frontend:
   <<: *pod

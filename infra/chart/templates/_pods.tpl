@@ -33,9 +33,7 @@ imagePullSecrets: {{ toJson . }}
 {{- define "carnax.container" -}}
 {{- $image := .root.Values.image -}}
 {{- $tag := coalesce .part.imageTag $image.tag .root.Chart.AppVersion -}}
-{{- /* Before 0.6, each program had an image of its own. A tag without a version can be that old. */ -}}
-{{- $name := ternary "carnax" .program (regexMatch `^v?(0\.([6-9]|[1-9][0-9]+)|[1-9]\.[0-9]+)\.[0-9]` $tag) -}}
-image: "{{ list $image.registry $name | compact | join "/" }}:{{ $tag }}"
+image: "{{ list $image.registry "carnax" | compact | join "/" }}:{{ $tag }}"
 command: [{{ .program }}]
 imagePullPolicy: {{ $image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError

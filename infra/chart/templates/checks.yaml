@@ -13,8 +13,21 @@
   {{- fail "restore.enabled needs standby.mode=none: use standby.mode=promote to make the standby a cluster" }}
 {{- end }}
 
+{{- $pods := (lookup "v1" "Pod" .Release.Namespace "").items }}
+
+{{- /* New nodes refuse those before the previous release, so the first one would never become ready. */}}
+{{- $previous := "0.7" }}
+{{- range $pods }}
+  {{- $version := (first .spec.containers).image | splitList ":" | last | trimPrefix "v" | regexFind `^[0-9]+\.[0-9]+` }}
+  {{- if and (regexMatch "^metadata-[0-9]+$" .metadata.name) $version (semverCompare (print "<" $previous) ($version | default $previous)) }}
+    {{- $problem := printf "%s runs version %s, but a rolling upgrade needs %s or later" .metadata.name $version $previous }}
+    {{- $stop := printf "kubectl -n %s delete statefulset -l 'app in (carnax-metadata, carnax-frontend)' --cascade=foreground" $.Release.Namespace }}
+    {{- fail (printf "%s: copy the bucket, stop all servers with `%s`, which keeps their volumes, and repeat the upgrade (docs/operate/kubernetes.md)" $problem $stop) }}
+  {{- end }}
+{{- end }}
+
 {{- /* A ready node is a voter of a working cluster. */}}
-{{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
+{{- range $pods }}
   {{- $name := .metadata.name }}
   {{- range .status.conditions }}
     {{- if and (regexMatch "^metadata-[0-9]+$" $name) (eq .type "Ready") (eq .status "True") }}

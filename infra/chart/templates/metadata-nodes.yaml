@@ -63,6 +63,9 @@ spec:
             - { name: CARNAX_HTTP_TLS, value: "true" }
             {{- end }}
             - { name: CARNAX_NODE_DIR, value: /var/lib/carnax/metadata }
+            {{- with .Values.metadata.featureLevelMax }}
+            - { name: CARNAX_FEATURE_LEVEL_MAX, value: {{ quote . }} }
+            {{- end }}
             - name: CARNAX_ADMIN_TOKEN
               {{ include "carnax.adminToken" . }}
             {{- include "carnax.env" $pod | indent 12 }}

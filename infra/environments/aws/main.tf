@@ -40,7 +40,10 @@ locals {
 
   wakeup_queues = setunion(var.wakeup_queues, keys(var.workers))
 
-  node_settings     = var.low_latency ? { CARNAX_TOPIC_DEFAULT_DURABILITY = "quorum" } : {}
+  node_settings = merge(
+    var.low_latency ? { CARNAX_TOPIC_DEFAULT_DURABILITY = "quorum" } : {},
+    var.feature_level_max == null ? {} : { CARNAX_FEATURE_LEVEL_MAX = tostring(var.feature_level_max) },
+  )
   frontend_settings = var.low_latency ? { CARNAX_INLINE_BYTES_PER_SECOND = "2MiB" } : {}
 
   # `carnax-deploy check` enables this trigger while it runs.

@@ -74,6 +74,12 @@ variable "destroy_bucket" {
   default     = false
 }
 
+variable "feature_level_max" {
+  description = "Feature level at which the cluster stays, so that it can return to the previous release (docs/operate/upgrades.md). With null, the level rises by itself."
+  type        = number
+  default     = null
+}
+
 variable "low_latency" {
   description = "Whether new topics get append.durability=quorum, with up to 2 MiB per second of small appends per frontend. Their traffic between zones has a price (docs/operate/cost.md)."
   type        = bool

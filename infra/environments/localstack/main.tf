@@ -43,7 +43,10 @@ provider "aws" {
 locals {
   object_store_endpoint = var.object_store_endpoint == "" ? var.endpoint : var.object_store_endpoint
 
-  node_settings     = var.low_latency ? { CARNAX_TOPIC_DEFAULT_DURABILITY = "quorum" } : {}
+  node_settings = merge(
+    var.low_latency ? { CARNAX_TOPIC_DEFAULT_DURABILITY = "quorum" } : {},
+    var.feature_level_max == null ? {} : { CARNAX_FEATURE_LEVEL_MAX = tostring(var.feature_level_max) },
+  )
   frontend_settings = var.low_latency ? { CARNAX_INLINE_BYTES_PER_SECOND = "2MiB" } : {}
 
   ingest = merge(var.queues == null ? var.ingest : {}, var.queues)

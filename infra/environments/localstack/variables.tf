@@ -45,6 +45,12 @@ variable "object_store_endpoint" {
   default     = ""
 }
 
+variable "feature_level_max" {
+  description = "Feature level at which the cluster stays, so that it can return to the previous release (docs/operate/upgrades.md). With null, the level rises by itself. The metadata nodes need the variables of the output `node_settings`."
+  type        = number
+  default     = null
+}
+
 variable "low_latency" {
   description = "Whether new topics get append.durability=quorum. The metadata nodes need the variables of the output `node_settings`."
   type        = bool

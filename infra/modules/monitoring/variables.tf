@@ -9,12 +9,6 @@ variable "email" {
   default     = ""
 }
 
-variable "metadata_instances" {
-  description = "Ignored, because no alarm watches an instance. Released configurations pass it."
-  type        = map(string)
-  default     = {}
-}
-
 variable "functions" {
   description = "Names of the Lambda functions, by role."
   type        = map(string)

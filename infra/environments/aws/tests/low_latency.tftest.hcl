@@ -1,4 +1,4 @@
-# The variable `low_latency` reaches all servers, and is off by default.
+# The variables `low_latency` and `feature_level_max` reach their servers, and are off by default.
 
 mock_provider "aws" {
   mock_data "aws_iam_policy_document" {
@@ -37,6 +37,19 @@ run "low_latency_sets_the_durability_and_the_budget" {
   assert {
     condition     = local.node_settings.CARNAX_TOPIC_DEFAULT_DURABILITY == "quorum" && local.frontend_settings.CARNAX_INLINE_BYTES_PER_SECOND == "2MiB"
     error_message = "New topics wait for uploads."
+  }
+}
+
+run "feature_level_max_holds_the_level" {
+  command = plan
+
+  variables {
+    feature_level_max = 16
+  }
+
+  assert {
+    condition     = local.node_settings.CARNAX_FEATURE_LEVEL_MAX == "16"
+    error_message = "The feature level rises by itself."
   }
 }
 
