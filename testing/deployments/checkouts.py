@@ -44,10 +44,11 @@ class Checkouts:
             new.mkdir()
             for folder, servers in ((old, old_servers), (new, programs)):
                 for name in ON_MACHINES:
-                    subprocess.run(["strip", "-o", folder / name, servers / name if (servers / name).exists() else programs / name], check=True)
-                # A debug build is too large for a package. Releases are not kept with their function, so both packages start the current one.
+                    subprocess.run(["strip", "-o", folder / name, servers / name], check=True)
+                # A debug build is too large for a package. Releases are not kept with their function, and the current one can use the previous nodes.
+                function = servers / "carnax-lambda" if (servers / "carnax-lambda").exists() else programs / "carnax-lambda"
                 script = folder / "bootstrap"
-                script.write_text(f"#!/bin/sh\n# {folder.name}\nexec {shlex.quote(str(programs / 'carnax-lambda'))}\n")
+                script.write_text(f"#!/bin/sh\n# {folder.name}\nexec {shlex.quote(str(function))}\n")
                 script.chmod(0o755)
                 packages.write_zip(folder / "carnax-lambda.zip", {"bootstrap": script})
             (new / "VERSION").write_text(subprocess.check_output([new / "carnax", "--version"], text=True).split()[1])

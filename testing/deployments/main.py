@@ -1,9 +1,10 @@
 """Goal: two deployments on AWS never touch each other, and no message or right is lost or left over, whichever checkout runs the command.
 
 Method: `carnax-deploy up aws` runs with Terraform and the AWS command line against LocalStack. The functions and the metadata nodes are the real
-programs, and callers have only the rights of their IAM roles. The deployment `shop` starts with version 0.5.
+programs, and callers have only the rights of their IAM roles. The deployment `shop` starts with the command and the templates of 0.5, whose
+state is local, and with the servers of the previous release.
 
-    PYTHONPATH=testing:infra/deploy python3 testing/deployments/main.py SERVERS_OF_0.5 PROGRAMS [FOLDER PHASE…]
+    PYTHONPATH=testing:infra/deploy python3 testing/deployments/main.py OLD_SERVERS PROGRAMS [FOLDER PHASE…]
 
 TF_CLI_CONFIG_FILE must name the mirror of both providers that .ci/install.sh makes.
 With a folder, the servers keep running for later phases, until the phase `stop`.
@@ -44,7 +45,7 @@ class Scenario:
         self.cloud, self.checkouts, self.run, self.write = cloud, checkouts, checkouts.run, checkouts.write
 
     def old(self) -> None:
-        """Version 0.5 deploys the shop, and an operator adds an ACL and a wake-up."""
+        """The command of 0.5 deploys the shop, and an operator adds an ACL and a wake-up."""
         self.write("a/carnax.toml", "shop", SHOP)
         (self.cloud.folder / "a/.carnax/aws-shop").rename(self.cloud.folder / "a/.carnax/aws")
         self.run("up", "a/carnax.toml", version="old")
@@ -136,7 +137,7 @@ class Scenario:
         self.run("unlock", "b/staging.toml")
 
     def removed_rights(self) -> None:
-        """A fresh checkout removes a right and a wake-up that version 0.5 has made, and keeps those of the operator."""
+        """A fresh checkout removes a right and a wake-up that the command of 0.5 has made, and keeps those of the operator."""
         assert self.can_read(WORKER_ROLE, "prices")
         self.write("c/carnax.toml", "shop", SHOP.replace('reads = ["prices"], ', "").partition("wakeups.audit")[0])
         assert "--resource topic/private" in self.run("up", "c/carnax.toml")

@@ -1,6 +1,6 @@
-"""Goal: a deployment of 0.6 upgrades with its data, `check` names each broken link, and `up` recovers from nodes that cannot start.
+"""Goal: a deployment of the previous release upgrades with its data, `check` names each broken link, and `up` recovers from nodes that cannot start.
 
-Method and arguments: as in main.py, with the servers of 0.6. All phases use one deployment, except the one whose first boot fails.
+Method and arguments: as in main.py. All phases use one deployment, except the one whose first boot fails.
 """
 
 import contextlib
@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Iterator
 
+from commands import ROOT
 from state import State
 
 from harness.waiting import wait_for
@@ -26,11 +27,11 @@ STEP_SECONDS = {"sqs": 20, "wake-up": 40, "ingest": 40, "table": 40, "metric": 7
 
 
 class Repairs(Scenario):
-    release = "bd01302"
+    release = (ROOT / "testing/released/releases.txt").read_text().split()[-2]
     phases = ["released", "one_node", "upgraded", "links", "two_nodes", "three_nodes"]
 
     def released(self) -> None:
-        """Version 0.6 deploys the shop."""
+        """The previous release deploys the shop."""
         self.write("a/carnax.toml", "shop", SHOP)
         self.run("up", "a/carnax.toml", version="old")
         self.order(1)

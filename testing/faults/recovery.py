@@ -88,7 +88,7 @@ def restart(cluster: Cluster) -> None:
 def replace_history(cluster: Cluster, records: Records) -> None:
     """Cuts the log until the disks and the backup have nothing from before this call."""
     start = applied(cluster)
-    cluster.carnax("cluster", "settings", "erase.delay.ms=1000", "delete.grace.ms=1000")
+    set_delays(cluster, erase_millis=1_000, grace_millis=1_000)
 
     def is_replaced() -> bool:
         records.append()
@@ -99,7 +99,13 @@ def replace_history(cluster: Cluster, records: Records) -> None:
         return len(markers) == len(cluster.nodes) and len(backup) > 1 and min(map(int, indexes)) > start
 
     wait_for("cut of the log", is_replaced)
-    cluster.carnax("cluster", "settings", "erase.delay.ms=86400000", "delete.grace.ms=900000")
+    set_delays(cluster, erase_millis=86_400_000, grace_millis=900_000)
+
+
+def set_delays(cluster: Cluster, erase_millis: int, grace_millis: int) -> None:
+    """Uses HTTP, because the command line does not support the servers of old releases."""
+    settings = {"erase.delay.ms": str(erase_millis), "delete.grace.ms": str(grace_millis)}
+    cluster.frontends[0].call("PATCH", "/v1/cluster/settings", {"settings": settings})
 
 
 def check_destroyed(programs: pathlib.Path, released: pathlib.Path) -> None:

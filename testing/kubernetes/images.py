@@ -13,16 +13,7 @@ SANDBOX = "localhost/sandbox:1"
 
 
 def load_programs(programs: pathlib.Path, tag: str) -> None:
-    """Loads one image, which also has the names of the servers, like that of a release."""
     load(f"{REGISTRY}/carnax:{tag}", ["/usr/local/bin/carnax"], "".join(installation(programs / name) for name in ("carnax", *SERVERS)))
-    for name in SERVERS:
-        run(f"ctr --namespace k8s.io images tag {REGISTRY}/carnax:{tag} {REGISTRY}/{name}:{tag}")
-
-
-def load_separate_servers(programs: pathlib.Path, tag: str) -> None:
-    """Loads an image for each server, as before version 0.6."""
-    for name in SERVERS:
-        load(f"{REGISTRY}/{name}:{tag}", [f"/usr/local/bin/{name}"], installation(programs / name))
 
 
 def installation(program: pathlib.Path) -> str:

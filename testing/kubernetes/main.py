@@ -13,7 +13,9 @@ from harness.page import ROOT
 from manual import VERSION
 from shell import attempt, run
 
-SCENARIOS = {each.__name__: each for each in (scenarios.chart, scenarios.upgrade, scenarios.identity, scenarios.manifests, standby.standby)}
+SCENARIOS = {
+    each.__name__: each for each in (scenarios.chart, scenarios.upgrade, scenarios.outage, scenarios.identity, scenarios.manifests, standby.standby)
+}
 
 
 def main(name: str, programs: pathlib.Path, tools: pathlib.Path) -> None:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the chart and the manifests on a real Kubernetes: `testing/kubernetes/run.sh [chart] [upgrade] [identity] [manifests] [standby]`, all by default.
-# Needs root on Debian 12, micromamba, a debug build and the tools of .ci/install.sh. `upgrade` takes the servers of 0.3 from
+# Tests the chart and the manifests on a real Kubernetes: `testing/kubernetes/run.sh [chart] [upgrade] [outage] [identity] [manifests] [standby]`, all by default.
+# Needs root on Debian 12, micromamba, a debug build and the tools of .ci/install.sh. `upgrade` and `outage` take released programs from
 # testing/released/servers.sh. Tools and logs are kept in target/kubernetes; nothing else on the machine changes.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
@@ -18,11 +18,12 @@ if [[ ! -f $folder/installed ]]; then
   touch "$folder/installed"
 fi
 
-(($#)) || set -- chart upgrade identity manifests standby
+(($#)) || set -- chart upgrade outage identity manifests standby
 for scenario; do
   released=
-  if [[ $scenario == upgrade ]]; then
-    released=$(testing/released/servers.sh 2b60981)
+  if [[ $scenario == upgrade || $scenario == outage ]]; then
+    [[ $scenario == upgrade ]] && release=${RELEASES[-1]} || release=${RELEASES[-2]}
+    released=$(testing/released/servers.sh "$release" carnax)
     [[ -n $released ]] || continue
   fi
   # The new network has no link to any other. The shell is process 1: it collects orphans, and all processes end with it.

@@ -16,7 +16,8 @@ from machine import HOST, LOAD_BALANCER, ZONE
 from manual import IMAGE, VERSION, change, follow, preamble
 from shell import attempt, get, refused, run
 
-RELEASE_0_3 = "2b60981"
+# The commit and the version of the previous release, and of the one before it.
+*_, UNSUPPORTED, PREVIOUS = map(str.split, (ROOT / "testing/released/releases.txt").read_text().splitlines())
 BUCKET, S3_ENDPOINT = "s3://test-bucket/prod", f"http://{HOST}:9000"
 # All pods must fit on one small machine.
 VALUES: dict[str, Any] = {
@@ -61,33 +62,63 @@ def chart() -> None:
 
 
 def upgrade() -> None:
-    run(f"""
-        mkdir old
-        git -C {ROOT} archive {RELEASE_0_3}:infra/kubernetes | tar -xC old
-        cp "$RELEASED/carnax-frontend" "$RELEASED/carnax-metadata-node" old/
-        sed -i 's|registry.example.com|{images.REGISTRY}|; s|0.1.0|0.3.0|' old/kustomization.yaml
-    """)
-    images.load_separate_servers(pathlib.Path("old").resolve(), "0.3.0")
-    prepare_manifests("old")
-    run("kubectl create secret generic admin-token --from-literal=token=carnax_ops_$(openssl rand -hex 32)")
-    run(f"kubectl apply -k old && {READY}")
-    use_service("http")
-    load, before = start_load(), voters()
-    assert status()["feature_level"] == 12
-
-    run(f"cp infra/kubernetes/{{frontends,metadata-nodes}}.yaml old/ && kubectl apply -k old && {READY}")
-    print("Generated manifests with the former kustomization.yaml")
-    load.check()
+    """The previous release runs from its manifests, which are adopted without TLS."""
+    version = load_release(*PREVIOUS)
     pathlib.Path("values.yaml").write_text(json.dumps(VALUES))
-    for name in ("operate/chart.md#From manifests to the chart", "operate/kubernetes.md#Upgrade"):
-        follow(name, {"RUNNING_VERSION": "0.3.0"})
-        load.check()
+    run(preamble() + "kubectl apply -f infra/kubernetes/namespace.yaml")
+    run("kubectl create secret generic object-store --from-env-file <(env | grep ^AWS_)")
+    run(f"helm template carnax old -f values.yaml --set tls.betweenServers=false,tls.clients=false --no-hooks | kubectl apply -f - && {READY}")
+    use_service("http")
+    load = start_load()
+    before = voters()
+    level = status()["feature_level"]
+
+    follow("operate/chart.md#From manifests to the chart", {"RUNNING_VERSION": version})
+    load.check()
+    run(change(f"--set metadata.featureLevelMax={level} --set image.tag= --wait --timeout 15m"))
+    assert status()["feature_level_max"] == level
+    run(change(f"--set metadata.featureLevelMax=0 --set image.tag={version} --wait --timeout 15m"))
+    load.check()
+
+    follow("operate/kubernetes.md#Upgrade", {"RUNNING_VERSION": version})
+    wait_for("a higher feature level", lambda: attempt("carnax cluster upgrade").returncode == 0)
+    load.check()
     follow("operate/chart.md#Turning on TLS")
     load.check()
-    assert {pod["spec"]["containers"][0]["image"].split(":")[1] for pod in get("pods")["items"]} == {VERSION}
-    assert status()["feature_level"] > 12 and voters() == before
+    assert running_versions() == {VERSION} and status()["feature_level"] > level and voters() == before
     load.stop()
     run(change("--set tls.clients=true --wait && helm test carnax"))
+
+
+def outage() -> None:
+    """A release before the previous one cannot be upgraded while it runs."""
+    version = load_release(*UNSUPPORTED)
+    pathlib.Path("values.yaml").write_text(json.dumps(VALUES | {"tls": {"clients": False}}))
+    run(preamble() + "CHART=old\n" + block("operate/kubernetes.md#Install"))
+    use_service("http")
+    run(f"$RELEASED/carnax topic create orders --partitions {PARTITIONS}")
+    load = Load("orders", "carnax.carnax.svc:9092")
+    load.check()
+
+    refused(change("--set image.tag="), f"runs version {UNSUPPORTED[1]}, but a rolling upgrade needs {PREVIOUS[1]}")
+    assert running_versions() == {version}
+    follow("operate/kubernetes.md#From 0.6 or older")
+    load.check()
+    assert running_versions() == {VERSION} and len(voters()) == 3
+    load.stop()
+
+
+def load_release(commit: str, release: str) -> str:
+    """Loads its image, and puts its chart into the folder `old`. Returns the tag."""
+    run(f"mkdir released && git -C {ROOT} archive {commit} infra/chart infra/monitoring | tar -xC released")
+    run(f"helm package released/infra/chart --app-version {release}.0 --destination released")
+    run("mkdir old && tar --strip-components 1 -xzf released/*.tgz -C old")
+    images.load_programs(pathlib.Path(os.environ["RELEASED"]), f"{release}.0")
+    return f"{release}.0"
+
+
+def running_versions() -> set[str]:
+    return {pod["spec"]["containers"][0]["image"].split(":")[1] for pod in get("pods")["items"]}
 
 
 def identity() -> None:

@@ -150,7 +150,7 @@ def main() -> None:
     parser.add_argument("programs", type=pathlib.Path, help="the folder with the programs")
     parser.add_argument("check", choices=["writes", "memory", "replay"])
     parser.add_argument("--short", action="store_true", help="for writes: a smaller load")
-    parser.add_argument("--released", type=pathlib.Path, help="for replay: the folder with the servers of version 0.4")
+    parser.add_argument("--released", type=pathlib.Path, help="for replay: the folder with the servers of the previous release")
     options = parser.parse_args()
     programs = options.programs.resolve()
     store = programs / "carnax-s3-test-server"

@@ -1,6 +1,6 @@
 """An old and a new frontend give the same results during an upgrade, and the old one is refused after it: `mixed.py OLD_PROGRAMS NEW_PROGRAMS`.
 
-Each check depends on a value that version 0.3 sends in a call of its own. The old version must be 0.3 or later.
+The old programs are those of the previous release. Settlements, transactions, tokens and wake-ups each reach the nodes in a call of their own.
 """
 
 import contextlib
@@ -14,11 +14,6 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness.network import Loopback
 from harness.servers import Cluster, Server
 from harness.waiting import DEADLINE_SECONDS, wait_for
-
-# Frontends of earlier levels ignore ACLs.
-ACL_LEVEL = 13
-# Nodes of version 0.4 can lose jobs when they compare their states.
-UNSAFE_CHECKSUMS_LEVEL = 13
 
 
 def check_queue(frontend: Server, name: str) -> None:
@@ -82,7 +77,7 @@ def check(cluster: Cluster, versions: list[pathlib.Path], phase: str) -> None:
 
 
 def cause_relayed_calls(cluster: Cluster, leader: Server) -> None:
-    """For some seconds after a node has not answered, frontends from version 0.6 on reach it through another one."""
+    """For some seconds after a node has not answered, frontends reach it through another one."""
     cluster.make_leader(leader)
     leader.kill()
     cluster.carnax("topic", "create", "while-the-leader-is-down")
@@ -97,19 +92,10 @@ def check_upgrade_is_refused(frontend: Server, reason: str) -> None:
     wait_for("refusal of the upgrade", lambda: reason in str(frontend.call("POST", "/v1/cluster/upgrade", {"dry_run": True})["lacking"]))
 
 
-def check_checksums_are_refused(frontend: Server) -> None:
-    try:
-        raise AssertionError(f"nodes of version 0.4 compare their states: {frontend.call('GET', '/v1/cluster?checksums=true')}")
-    except urllib.error.HTTPError as error:
-        assert error.code == 409 and b"runs version 0.4" in error.read()
-
-
 def check_refusal(cluster: Cluster, old: pathlib.Path) -> None:
     """An old frontend serves nothing and is not ready, says why, and is a concern until it stops."""
-    frontend = cluster.add_frontend(f"old-{len(cluster.servers)}")
+    frontend = cluster.add_frontend("old")
     frontend.program, frontend.timeout = old / frontend.program.name, DEADLINE_SECONDS
-    # An earlier check may have used the same name.
-    frontend.log.unlink(missing_ok=True)
     frontend.start()
 
     def refusal(method: str, path: str, body: object = None) -> bytes:
@@ -137,27 +123,19 @@ def main() -> None:
         cluster.start(store_options=cluster.folder_store())
         cluster.programs = new
         [frontend] = cluster.frontends
-        old_level = frontend.call("GET", "/v1/cluster")["metadata"]["feature_level"]
-        knows_acls = old_level >= ACL_LEVEL
         check(cluster, [new], "old nodes")
         first, *others = cluster.nodes
         replace(first, new, cluster)
         cluster.make_leader(others[0])
         check_upgrade_is_refused(frontend, "restart it with the new version")
-        if old_level == UNSAFE_CHECKSUMS_LEVEL:
-            check_checksums_are_refused(frontend)
         cluster.make_leader(first)
         check(cluster, [old, new], "a new leader of old nodes")
         for node in others:
             replace(node, new, cluster)
         replace(frontend, old, cluster)
         cause_relayed_calls(cluster, first)
-        for reason in ["would be refused", *([] if knows_acls else ["ignore ACLs"])]:
-            check_upgrade_is_refused(frontend, reason)
+        check_upgrade_is_refused(frontend, "would be refused")
         replace(frontend, new, cluster)
-        if not knows_acls:
-            cluster.carnax("cluster", "upgrade", "--to", str(ACL_LEVEL))
-            check_refusal(cluster, old)
         cluster.carnax("cluster", "upgrade")
         check(cluster, [new], "the new feature level")
         check_refusal(cluster, old)

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Provides the servers of a release, and prints their folder: `testing/released/servers.sh COMMIT [carnax]`, optionally with the command line.
+# Provides the servers of a release, and prints their folder: `testing/released/servers.sh COMMIT [carnax] [carnax-lambda]`, optionally with these programs.
 # It prints no folder if this clone lacks the release.
 #
 #   CARNAX_RELEASED_DIR=../shared/released   one folder for each release, with its servers: carnax-metadata-node.xz and carnax-frontend.xz.
-#                                            Other releases are built from the history, once
+#                                            Other programs are built from the history, once
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
@@ -35,7 +35,7 @@ mkdir -p "$servers"
 exec 9>"$servers/lock"
 flock 9
 if [[ ! -x $servers/${wanted[-1]} ]]; then
-  if [[ -d $packed ]]; then
+  if [[ -f $packed/${wanted[-1]}.xz ]]; then
     unpack
   elif has_history "$release"; then
     build

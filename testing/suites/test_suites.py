@@ -23,7 +23,10 @@ from commands import (
     run,
 )
 
-VERSIONS = list(RELEASES)
+# The only release whose programs run beside those of this build.
+PREVIOUS = list(RELEASES)[-1]
+# Its feature level is below the floor.
+UNSUPPORTED = list(RELEASES)[-2]
 KAFKA_CLIENTS = ["aiokafka", "confluent_kafka", "kafka"]
 QUERY_ENGINES = ["duckdb", "pyarrow", "pyiceberg"]
 # The suite `sdks` follows the tutorial of the job queue, and `localstack` the serverless one.
@@ -55,7 +58,7 @@ def test_localstack() -> None:
     run("infra/deploy/test_refusals.py")
     run("infra/deploy/test_rights.py")
     run("infra/deploy/test_trial.py", PROGRAMS)
-    run("infra/deploy/test_replacement.py", PROGRAMS)
+    run("infra/deploy/test_replacement.py", released_servers(UNSUPPORTED), released_servers(PREVIOUS), PROGRAMS)
     need_modules(*QUERY_ENGINES)
     need_programs("chromedriver", "curl", "terraform")
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
@@ -69,10 +72,9 @@ def test_rust_tutorial() -> None:
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md", "--run-rust")
 
 
-@cases(VERSIONS[0], VERSIONS[-1], long=VERSIONS[1:-1])
-def test_upgrades(case: str) -> None:
-    """Upgrades the oldest and the newest release under load, downgrades, and upgrades again; with --long, each release."""
-    run(PROGRAMS / "carnax-acceptance", "upgrade", "--old-bin-dir", released_servers(case), "--chunk", "10", "--rounds", "1")
+def test_upgrades() -> None:
+    """Upgrades the previous release in a random order under HTTP clients, downgrades after crashes, and upgrades again."""
+    run(PROGRAMS / "carnax-acceptance", "upgrade", "--old-bin-dir", released_servers(PREVIOUS), "--chunk", "10", "--rounds", "1")
 
 
 def test_typescript() -> None:
@@ -88,7 +90,7 @@ def test_tables(case: str) -> None:
 
 
 # The tables of version 0.6 do not protect their files yet.
-@cases(VERSIONS[-1], long=["0.6"])
+@cases(PREVIOUS, long=["0.6"])
 def test_continued_tables(case: str) -> None:
     """Upgrades tables from the newest release, and reads their old and new files with DuckDB and PyIceberg; with --long, also from 0.6."""
     need_modules(*QUERY_ENGINES)
@@ -118,20 +120,17 @@ def test_cdc(case: str) -> None:
     run("testing/tables/differential.sh", *case.split())
 
 
-# Version 0.1 has no Kafka protocol.
-@cases(VERSIONS[-1], long=VERSIONS[1:-1])
+@cases("rolling", "below-floor")
 def test_kafka_upgrades(case: str) -> None:
-    """Upgrades a cluster under Kafka clients and small appends."""
-    need_modules(*KAFKA_CLIENTS)
-    run("testing/faults/upgrade.py", released_servers(case), PROGRAMS)
+    """Upgrades the previous release and goes back, under transactions, SCRAM, a queue and a table; and replaces older nodes one by one."""
+    need_modules(*KAFKA_CLIENTS, *QUERY_ENGINES)
+    run("testing/faults/upgrade.py", released_servers(PREVIOUS if case == "rolling" else UNSUPPORTED), PROGRAMS, case)
 
 
-# Queues and transactions exist since version 0.3.
-@cases(VERSIONS[2], VERSIONS[-1], long=VERSIONS[3:-1])
-def test_mixed_versions(case: str) -> None:
-    """Compares old and new frontends in each phase of an upgrade."""
+def test_mixed_versions() -> None:
+    """Compares the frontends of the previous release and of this build in each phase of an upgrade."""
     need_modules(*KAFKA_CLIENTS)
-    run("testing/released/mixed.py", released_servers(case), PROGRAMS)
+    run("testing/released/mixed.py", released_servers(PREVIOUS), PROGRAMS)
 
 
 @cases("45", long=["300"])
@@ -140,13 +139,12 @@ def test_openapi(case: str) -> None:
     run("testing/openapi/run.sh", case)
 
 
-@cases(VERSIONS[0], VERSIONS[-1], long=VERSIONS[1:-1])
-def test_released_programs(case: str) -> None:
-    """Runs the Rust, TypeScript and Python programs of the oldest and the newest release with the current SDKs; with --long, of each."""
-    run("testing/released/programs.sh", RELEASES[case])
+def test_released_programs() -> None:
+    """Compiles and runs the examples and the manual of the previous release with the current SDKs and servers."""
+    run("testing/released/programs.sh")
 
 
-@cases("short", "lambda", "gateways", "behavior", "previous", "python", "streams", "released", "package", long=["long", "long-behavior", "sdks-0.5"])
+@cases("short", "lambda", "gateways", "behavior", "previous", "python", "streams", "package", long=["long", "long-behavior"])
 def test_sdks(case: str) -> None:
     """Runs the same scenarios with all SDKs, and tests the Python package."""
     run("testing/sdks/run.sh", case)
@@ -165,12 +163,11 @@ def test_aws_profiles() -> None:
     run("testing/sdks/profiles.py", PROGRAMS)
 
 
-@cases("--seed 1", "--own-queue", "--old-servers", long=["--seed 2 3 4 5 6 7 --rounds 2"])
+@cases("--seed 1", "--own-queue", long=["--seed 2 3 4 5 6 7 --rounds 2"])
 def test_jobs(case: str) -> None:
     """Drives the workers of all SDKs through deployments, cancellations, stalls, signals and kills, and accounts for each job."""
     need_programs("node", "chromedriver")
-    servers = released_servers("0.4") if case == "--old-servers" else PROGRAMS
-    run("testing/jobs/main.py", servers, PROGRAMS / "examples/jobs-application", *case.split())
+    run("testing/jobs/main.py", PROGRAMS, PROGRAMS / "examples/jobs-application", *case.split())
 
 
 def test_job_recipes() -> None:
@@ -294,20 +291,27 @@ def test_serverless(case: str) -> None:
     run("testing/serverless/run.sh", *case.split())
 
 
-@cases("jobs", "overview", "command-line", long=["failures", "access", "layout", "scan", "scale"])
+@cases("jobs", "overview", "command-line", "outcomes", "double-clicks", long=["failures", "access", "layout", "scan", "scale"])
 def test_console(case: str) -> None:
     """Operates the console in Chromium, and `carnax` in a terminal; with --long, also failures, access, all layouts, and a large cluster."""
+    need_modules("confluent_kafka")
     need_programs("chromedriver", "curl")
     if not (TARGET / "ci-tools/axe/node_modules/axe-core").exists():
         leave_out("there is no axe-core")
     run("testing/console/main.py", PROGRAMS, "--only", case)
 
 
+def test_console_filters() -> None:
+    """Tests the filters of the console with generated ones."""
+    need_programs("node")
+    run("node", "testing/console/filters.mjs")
+
+
 @cases("writes --short", long=["writes", "memory", "replay"])
 def test_merges(case: str) -> None:
     """Counts the writes of wide merge rounds while workers and the leader are killed; with --long, also a worker's memory and a replay."""
     need_modules(*KAFKA_CLIENTS)
-    released = ["--released", released_servers("0.4")] if case == "replay" else []
+    released = ["--released", released_servers(PREVIOUS)] if case == "replay" else []
     run("testing/merges/wide_rounds.py", PROGRAMS, *case.split(), *released)
 
 
@@ -436,19 +440,20 @@ def test_packages(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@cases("checkouts", "repairs", "trials", "by-hand")
+@cases("checkouts", "repairs", "outage", "trials", "by-hand")
 def test_deployments(case: str) -> None:
     """Runs `carnax-deploy` for AWS on LocalStack: several checkouts, upgrades, broken links and nodes, trials, and Terraform. It needs --long."""
     need_modules("botocore")
     # With micromamba, .ci/install.sh makes the mirror of both providers.
     need_programs("jq", "micromamba", "strip", "terraform")
-    script, version = {
-        "checkouts": ("testing/deployments/main.py", "0.5"),
-        "repairs": ("testing/deployments/repairs.py", "0.6"),
-        "trials": ("testing/deployments/trials.py", None),
-        "by-hand": ("testing/deployments/by_hand.py", None),
+    script, released = {
+        "checkouts": ("testing/deployments/main.py", [PREVIOUS, "carnax"]),
+        "repairs": ("testing/deployments/repairs.py", [PREVIOUS, "carnax"]),
+        "outage": ("testing/deployments/outage.py", ["0.6", "carnax", "carnax-lambda"]),
+        "trials": ("testing/deployments/trials.py", []),
+        "by-hand": ("testing/deployments/by_hand.py", []),
     }[case]
-    old_servers = [released_servers(version)] if version else []
+    old_servers = [released_servers(*released)] if released else []
     run("env", "PYTHONPATH=testing:infra/deploy", "python3", script, *old_servers, PROGRAMS, seconds=7200)
 
 
@@ -678,7 +683,7 @@ def test_fuzz() -> None:
 
 
 @pytest.mark.long
-@cases("chart", "upgrade", "identity", "manifests", "standby")
+@cases("chart", "upgrade", "outage", "identity", "manifests", "standby")
 def test_kubernetes(case: str) -> None:
     """Follows the manual for the chart and the manifests on a real Kubernetes. It needs --long."""
     need_modules(*KAFKA_CLIENTS)

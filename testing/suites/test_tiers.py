@@ -84,6 +84,7 @@ class Tiers(unittest.TestCase):
 
     def test_an_exception_is_accepted_only_while_it_is_needed(self) -> None:
         self.assertEqual(check(FILES | {"testing/tool.sh": ""}, {"testing/tool.sh": "a tool"}), [])
+        self.assertEqual(check(FILES | {"testing/tools/a.sh": "", "testing/tools/b.sh": ""}, {"testing/tools/*": "tools"}), [])
         self.assertEqual(check(FILES, {"testing/a/run.sh": "a tool"}), ["obsolete entry of NOT_TESTS: testing/a/run.sh"])
 
 

@@ -19,7 +19,7 @@ SUITES = "testing/suites/test_suites.py"
 SCENARIOS = "testing/acceptance/src/scenario.rs"
 RELEASES = "testing/released/releases.txt"
 
-# What looks like a test and is none, with the reason. The keys are the names in the findings.
+# What looks like a test and is none, with the reason. The keys are patterns for the names in the findings.
 NOT_TESTS = {
     "crates/core/benches/inspect.rs": "only measures",
     "crates/table/benches/compare.py": "only measures, with a large file of the user",
@@ -34,6 +34,8 @@ NOT_TESTS = {
     "testing/kafka/clients/kafka_benchmark.py": "only measures, on brokers of the user",
     "testing/kafka/reference/compare.py record": "records the responses of Apache Kafka",
     "testing/mirrors/replay.py": "as a program, it records the responses of Apache Kafka",
+    "testing/released/samples/*": "writes the test data of a new release",
+    "testing/tables/write_samples.py": "writes the test data of a new release",
     "write_golden_file": "writes the test data of a new format",
     "write_golden_files": "writes the test data of a new format",
 }
@@ -240,8 +242,9 @@ def check(files: Mapping[str, str], not_tests: Mapping[str, str]) -> list[str]:
     tree = Tree(files)
     searches = [unreached_files, unreached_choices, unreached_scenarios, unreached_rust, uncompiled_rust, releases_without_data]
     unreached = {name for search in searches for name in search(tree)}
-    findings = [f"in no tier: {name}" for name in sorted(unreached - not_tests.keys())]
-    return findings + [f"obsolete entry of NOT_TESTS: {name}" for name in sorted(not_tests.keys() - unreached)]
+    excused = {pattern: fnmatch.filter(unreached, pattern) for pattern in not_tests}
+    findings = [f"in no tier: {name}" for name in sorted(unreached.difference(*excused.values()))]
+    return findings + [f"obsolete entry of NOT_TESTS: {pattern}" for pattern, names in sorted(excused.items()) if not names]
 
 
 def read_repository() -> dict[str, str]:

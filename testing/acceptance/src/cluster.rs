@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use carnax::Client;
-use carnax_core::metadata::{ClusterStatus, NodeRole};
+use carnax_core::http::{ClusterStatus, NodeRole};
 use carnax_object_store::{ObjectStoreUrl, S3Settings, S3Store};
 use carnax_s3_test_server::{ACCESS_KEY, BUCKET, S3TestServer, SECRET_KEY};
 use carnax_test_support::free_address;

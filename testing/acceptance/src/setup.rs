@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
-use carnax::{AlterSettingsRequest, Client, ConfigValue};
+use carnax::Client;
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
 use clap::ValueEnum;
 
 use crate::binaries::Binaries;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use carnax::{Client, Compression, Delivery, Producer, Record, RecordMetadata, Start};
+use carnax::producer::{Delivery, RecordMetadata};
+use carnax::{Client, Compression, Producer, Record, Start};
 use carnax_core::record::{BatchBuilder, NewRecord};
 use carnax_platform::clock::{Clock, SystemClock};
 use serde::de::DeserializeOwned;
@@ -211,7 +212,7 @@ pub async fn read_flights(client: &Client, topic: &str, flights: &Flights) -> Re
 
 fn line_of(
     flights: &Flights,
-    headers: &[carnax::Header],
+    headers: &[carnax::record::Header],
     key: Option<&Bytes>,
     value: Option<&Bytes>,
 ) -> Result<usize> {

@@ -1,7 +1,7 @@
 //! Replacing single servers with other builds.
 
 use anyhow::{Context, Result};
-use carnax_core::metadata::ClusterStatus;
+use carnax_core::http::ClusterStatus;
 
 use super::{Plan, ProcessCluster};
 use crate::binaries::Binaries;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use carnax::{PartitionIndex, RequestError, RetrySettings, Start};
-use carnax_core::metadata::DescribeCluster;
+use carnax::client::RetrySettings;
+use carnax::{PartitionIndex, RequestError, Start};
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::DescribeCluster;
 use carnax_test_certificates::Authority;
 
 use crate::certificates::{self, Certificates};

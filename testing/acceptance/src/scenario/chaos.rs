@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use carnax::AlterTopic;
+use carnax::admin::AlterTopic;
 use carnax_s3_test_server::{Fault, Operation};
 use tokio::sync::watch;
 

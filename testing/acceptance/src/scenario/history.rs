@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use carnax_core::id::{PartitionIndex, TopicPartition};
-use carnax_core::metadata::{FetchFrom, FetchPlan, PlanFetch, TopicRef};
 use carnax_object_store::{GetRange, ObjectStore, S3Store};
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::{FetchFrom, FetchPlan, PlanFetch, TopicRef};
 use carnax_s3_test_server::Operation;
 use serde_json::Value;
 

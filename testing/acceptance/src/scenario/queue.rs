@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use carnax::{Client, ConsumedRecord, PutQueue, QueueResponse, Record, Start, dead_letter_header};
+use carnax::admin::{PutQueue, QueueResponse};
+use carnax::queue::dead_letter_header;
+use carnax::{Client, ConsumedRecord, Record, Start};
 use serde::Deserialize;
 
 use crate::binaries;

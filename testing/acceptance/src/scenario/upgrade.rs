@@ -1,7 +1,7 @@
-//! Upgrades a cluster of an old version under load, downgrades it, and upgrades it again. Then raises the feature
+//! Upgrades a cluster of the previous release under load, downgrades it, and upgrades it again. Then raises the feature
 //! level, after which a node of the old version must refuse to start.
 //!
-//! Without `--old-bin-dir`, the old version is this build with a lower feature level, and there is no downgrade.
+//! Without `--old-bin-dir`, the old version is this build, held at the floor, and there is no downgrade.
 //! Servers are replaced one at a time in random order, so that all combinations of old and new servers occur.
 
 mod access;
@@ -13,14 +13,13 @@ mod table;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use carnax::{AlterTopic, Client, ErrorCode};
+use carnax::{Client, ErrorCode};
 
 use self::access::Access;
 use self::load::{Load, Pace, RecordCounts};
 use crate::binaries::Binaries;
 use crate::cluster::replace::{self, Server};
 use crate::cluster::{NODES, Plan, ProcessCluster};
-use crate::flights::TOPIC;
 use crate::random::Random;
 use crate::report::Report;
 use crate::setup::Settings;
@@ -33,20 +32,6 @@ const PASSES: usize = 3;
 const PASSES_WITH_ONE_BUILD: usize = 1;
 /// Time between SIGTERM and SIGKILL. Enough to transfer leadership; a node would wait longer for requests in progress.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The feature level of access tokens, which the load needs.
-const TOKENS_LEVEL: u32 = 6;
-
-/// A topic configuration that requires a feature level, with a value that has no effect here.
-struct NewConfig {
-    level: u32,
-    name: &'static str,
-    value: &'static str,
-}
-
-const NEW_CONFIGS: [NewConfig; 2] = [
-    NewConfig { level: 6, name: "quota.produce.bytes.per.second", value: "-1" },
-    NewConfig { level: 7, name: "message.timestamp.after.max.ms", value: "3600000" },
-];
 
 #[derive(Debug, Clone)]
 struct Version {
@@ -102,7 +87,7 @@ impl Versions {
         let new = Version { binaries, variables: access::variables(), level_max };
         let mut old = new.clone();
         let Some(binaries) = settings.old_binaries.clone() else {
-            old.level_max = (level_max - 1).max(TOKENS_LEVEL);
+            old.level_max = level_max - 1;
             old.variables.push(("CARNAX_FEATURE_LEVEL_MAX", old.level_max.to_string()));
             return Ok(Self { old, new, passes: PASSES_WITH_ONE_BUILD });
         };
@@ -115,12 +100,6 @@ impl Versions {
     /// Whether the feature levels differ.
     fn differ(&self) -> bool {
         self.old.level_max < self.new.level_max
-    }
-
-    /// A change to a topic that requires the new feature level, if there is one.
-    fn new_config(&self) -> Option<AlterTopic> {
-        let config = NEW_CONFIGS.iter().find(|config| config.level == self.new.level_max)?;
-        Some(AlterTopic::default().set(config.name, config.value))
     }
 }
 
@@ -143,7 +122,6 @@ async fn upgrade_cluster(settings: &Settings, versions: &Versions, seed: u64) ->
             raise_level(&cluster.client(&[1])?, versions)
                 .await
                 .context("failed to raise the feature level")?;
-            check_new_level(&cluster.client(&[0, 1])?, versions).await?;
         }
         Ok(())
     };
@@ -207,15 +185,15 @@ async fn replace_all(
 
 /// Checks that the new feature level cannot be used while there is an old node.
 async fn check_level_is_unavailable(client: &Client, versions: &Versions) -> Result<()> {
-    let raised = client.admin().upgrade_cluster(Some(versions.new.level_max), false).await;
-    let error = raised.err().context("the feature level was raised although there is an old node")?;
-    ensure!(
-        error.to_string().contains("knows feature levels up to"),
-        "the error does not name the old node: {error}"
-    );
-    if let Some(change) = versions.new_config() {
-        let changed = client.admin().alter_topic(TOPIC, &change).await;
-        ensure!(changed.is_err(), "a new configuration was accepted although there is an old node");
+    match client.admin().upgrade_cluster(false).await {
+        // An old frontend and an old leader know no higher level.
+        Ok(upgraded) => {
+            ensure!(upgraded.to == versions.old.level_max, "raised beside an old node: {upgraded:?}");
+        }
+        Err(error) => ensure!(
+            error.to_string().contains("knows feature levels up to"),
+            "the error does not name the old node: {error}"
+        ),
     }
     Ok(())
 }
@@ -223,7 +201,7 @@ async fn check_level_is_unavailable(client: &Client, versions: &Versions) -> Res
 async fn raise_level(client: &Client, versions: &Versions) -> Result<()> {
     // The leader may not know the version of the last node yet.
     let raised = wait::until("the feature level is raised", async || {
-        match client.admin().upgrade_cluster(None, false).await {
+        match client.admin().upgrade_cluster(false).await {
             Ok(raised) => Ok(Some(raised)),
             Err(error) if error.is(ErrorCode::Conflict) => Ok(None),
             Err(error) => Err(error.into()),
@@ -233,17 +211,6 @@ async fn raise_level(client: &Client, versions: &Versions) -> Result<()> {
     let is_expected =
         raised.raised && raised.from == versions.old.level_max && raised.to == versions.new.level_max;
     ensure!(is_expected, "wrong feature levels: {raised:?}");
-    Ok(())
-}
-
-/// Checks that the new feature level can be used and cannot be lowered.
-async fn check_new_level(client: &Client, versions: &Versions) -> Result<()> {
-    if let Some(change) = versions.new_config() {
-        client.admin().alter_topic(TOPIC, &change).await.context("failed to set a new configuration")?;
-    }
-    let lowered = client.admin().upgrade_cluster(Some(versions.old.level_max), false).await;
-    let error = lowered.err().context("the feature level was lowered")?;
-    ensure!(error.is(ErrorCode::Conflict) && error.to_string().contains("never lowered"), "{error}");
     Ok(())
 }
 

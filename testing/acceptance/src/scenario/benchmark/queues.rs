@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use carnax::{Client, PutQueue, Queue, Record, SettleResult};
+use carnax::admin::PutQueue;
+use carnax::queue::SettleResult;
+use carnax::{Client, Queue, Record};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -6,10 +6,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use carnax_core::id::{CommitNumber, SegmentId, SegmentNumber, TopicPartition};
 use carnax_core::limits::{COMMIT_SEGMENTS_MAX, MERGED_BYTES_ENOUGH};
-use carnax_core::metadata::{
-    CommitSegments, OpenSession, ReplaceSlices, ReplacedPart, SegmentCommit, SegmentOutcome, SessionOpened,
-    UnitCommit, UnitOutcome, UnitSlice,
-};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
@@ -19,6 +15,10 @@ use carnax_object_store::{ObjectStore, Payload};
 use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::{Entropy, SystemEntropy};
 use carnax_platform::rpc::Channel;
+use carnax_rpc::{
+    CommitSegments, OpenSession, ReplaceSlices, ReplacedPart, SegmentCommit, SegmentOutcome, SessionOpened,
+    UnitCommit, UnitOutcome, UnitSlice,
+};
 use tokio::task::JoinSet;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(10);

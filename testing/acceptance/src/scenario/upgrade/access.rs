@@ -1,7 +1,8 @@
 //! Access tokens that were created by the old version. Every server of both versions must enforce them.
 
 use anyhow::{Context, Result, bail, ensure};
-use carnax::{ErrorCode, Grant, NewToken};
+use carnax::ErrorCode;
+use carnax::admin::{Grant, NewToken};
 use serde_json::{Value, json};
 
 use crate::api::{Api, Call, Failure};
