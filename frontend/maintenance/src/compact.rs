@@ -65,7 +65,6 @@ pub(super) async fn compact(
             lease: Some(job.lease),
             bytes_max: Some(maintenance.merge_plan_bytes),
             damaged: compaction.damage.partitions.iter().copied().collect(),
-            ..PlanCompaction::default()
         };
         let mut plan = maintenance.client.query(request).await?;
         let rounds = plan.take_rounds();

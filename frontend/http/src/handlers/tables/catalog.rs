@@ -150,7 +150,7 @@ fn as_refusal(problem: Problem) -> Problem {
     if problem.detail.starts_with(DAMAGED_FILE) {
         note_problem(&problem);
     }
-    Problem { code: ErrorCode::Conflict, ..problem }
+    problem.with_code(ErrorCode::Conflict)
 }
 
 /// Some clients split the name of a topic at its dots, and send the first parts as levels of the namespace.
