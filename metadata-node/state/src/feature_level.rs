@@ -39,9 +39,9 @@ impl FeatureLevel {
     /// | 17 | all changes of version 0.8 |
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
-    pub const CURRENT: Self = Self::V0_8;
+    pub const CURRENT: Self = Self(carnax_rpc::level::CURRENT);
     /// The lowest level at which this build serves: that of the previous release. Older entries are only replayed.
-    pub const FLOOR: Self = Self::V0_7;
+    pub const FLOOR: Self = Self(carnax_rpc::level::FLOOR);
     /// Introduced all changes of version 0.8.
     pub const V0_8: Self = Self(17);
     /// Introduced all changes of version 0.7.

@@ -20,8 +20,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_core::topic::AppendDurability;
-use carnax_rpc::{AppendedSlice, SegmentCommit, UnitCommit, UnitOutcome};
+use carnax_rpc::{AppendDurability, AppendedSlice, SegmentCommit, UnitCommit, UnitOutcome};
 
 use super::unit::invalid;
 use crate::command::{self, Apply, Outcome, Reply};

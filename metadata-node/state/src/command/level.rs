@@ -38,7 +38,7 @@ pub(super) fn of_grants<'a>(grants: impl Iterator<Item = &'a Grant>) -> u32 {
 
 fn of_grant(grant: &Grant) -> u32 {
     let alters_groups = grant.groups.is_some() && grant.operations.contains(&Operation::Alter);
-    when(grant.has_level_12(), FeatureLevel::ANY_GROUP_NAME.0)
+    when(grant.has_free_group_names(), FeatureLevel::ANY_GROUP_NAME.0)
         .max(when(alters_groups, FeatureLevel::ALTER_ON_GROUPS.0))
 }
 

@@ -11,10 +11,7 @@ macro_rules! gates {
             $($(#[$doc])* pub const $name: Self = Self::$level;)*
         }
 
-        $(const _: () = assert!(
-            FeatureLevel::$name.0 > FeatureLevel::FLOOR.0,
-            concat!(stringify!($name), " applies at every served level: delete its checks outside `apply`"),
-        );)*
+        $(const _: u32 = carnax_rpc::level::above_floor(FeatureLevel::$name.0);)*
     };
 }
 

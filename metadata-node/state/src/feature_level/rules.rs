@@ -14,41 +14,31 @@ impl FeatureLevel {
     /// its append.
     pub(crate) const TIMES: Self = Self(7);
     /// Limits the slices in memory.
-    pub const SLICE_LIMIT: Self = Self(7);
+    pub(crate) const SLICE_LIMIT: Self = Self(7);
     /// Allows several workers to merge at the same time.
     pub(crate) const PARALLEL_MERGES: Self = Self(7);
     /// Introduced idempotent producers and classic groups of Kafka clients.
-    pub const KAFKA: Self = Self(8);
+    pub(crate) const KAFKA: Self = Self(8);
     /// Introduced Kafka's consumer protocol for groups, and one counter for all epochs of a group.
-    pub const CONSUMER_PROTOCOL: Self = Self(9);
+    pub(crate) const CONSUMER_PROTOCOL: Self = Self(9);
     /// Introduced the check of the first batch of a Kafka producer in a topic that is newer than the producer.
     pub(crate) const FIRST_BATCHES: Self = Self(11);
     /// Manifest pages keep the largest timestamp of their records, even if it is ahead of the append, so that lookups find
     /// it.
     pub(crate) const PAGE_TIMESTAMPS: Self = Self(11);
     /// Introduced inline segments.
-    pub const INLINE: Self = Self(10);
-    /// Introduced access tokens.
-    pub const TOKENS: Self = Self(6);
+    pub(crate) const INLINE: Self = Self(10);
     /// Introduced maintenance jobs.
     pub(crate) const JOBS: Self = Self(4);
 
-    /// Kafka transactions, which older frontends do not hide from readers.
-    pub const TRANSACTIONS: Self = Self::V0_3;
-    /// A restore can skip the records of missing objects.
-    pub const SKIP_MISSING: Self = Self::V0_3;
     /// The cluster has a default for `append.durability`.
-    pub const DEFAULT_DURABILITY: Self = Self::V0_3;
+    pub(crate) const DEFAULT_DURABILITY: Self = Self::V0_3;
     /// A merged object can have several parts of one partition, and more parts.
     pub(crate) const MERGE_ROUNDS: Self = Self::V0_3;
-    /// Manifest pages return to memory for key compaction.
-    pub(crate) const PAGE_IN: Self = Self::V0_3;
     /// Inline segments are larger, and so is the default of `inline.bytes`.
     pub(crate) const LARGE_INLINE: Self = Self::V0_3;
     /// Records with old timestamps stay for a while after their append.
     pub(crate) const RETENTION_STAY: Self = Self::V0_3;
-    /// Tokens have keys for SCRAM.
-    pub(crate) const SCRAM_KEYS: Self = Self::V0_3;
     /// Any text can be the name of a group.
     pub(crate) const ANY_GROUP_NAME: Self = Self::V0_3;
     /// Topic patterns can have character classes.
@@ -60,10 +50,6 @@ impl FeatureLevel {
     /// Unused Kafka producers make room for new ones.
     pub(crate) const PRODUCER_EVICTION: Self = Self::V0_3;
 
-    /// Users and ACLs, which older frontends do not check.
-    pub const ACLS: Self = Self::V0_4;
-    /// The state remembers the admin tokens that nodes were started with.
-    pub const CONFIGURED_TOKENS: Self = Self::V0_4;
     /// The audit log.
     pub(crate) const AUDIT: Self = Self::V0_4;
     /// Deleted records leave all objects and table files within a deadline.
@@ -132,13 +118,11 @@ impl FeatureLevel {
     pub(crate) const QUEUE_TURNS: Self = Self::V0_5;
 
     /// The sequences of Kafka producers survive a restore, and follow the name of a topic through deletions.
-    pub const SEQUENCES_FOLLOW_NAMES: Self = Self::V0_6;
+    pub(crate) const SEQUENCES_FOLLOW_NAMES: Self = Self::V0_6;
     /// A temporary producer expires after the lifetime in its id, and its old epochs are refused afterwards.
     pub(crate) const TEMPORARY_PRODUCERS: Self = Self::V0_6;
     /// Several workers can compact keys at the same time.
     pub(crate) const PARALLEL_COMPACTION: Self = Self::V0_6;
-    /// Deletions can pause while log time may be wrong.
-    pub const DELETION_PAUSE: Self = Self::V0_6;
     /// Urgent jobs have a reserve in the limit of unfinished messages, and do not wait for an overdue schedule.
     pub(crate) const PRIORITY_RESERVE: Self = Self::V0_6;
     /// A queue without an order promotes an overdue block in ranges, without reading its times.
@@ -158,8 +142,6 @@ impl FeatureLevel {
     pub(crate) const QUEUES_OWN_LETTERS: Self = Self::V0_7;
     /// The once keys of all jobs that a command gives up leave room, in the following entries if they are many.
     pub(crate) const KEYS_LEAVE_ROOM: Self = Self::V0_7;
-    /// The administrator token of a site returns with that site after a fail-over.
-    pub(crate) const TOKENS_OF_SITES: Self = Self::V0_7;
     /// A once key can end when its job starts.
     pub(crate) const KEYS_UNTIL_START: Self = Self::V0_7;
     /// A Kafka client without a member can commit offsets while a transaction has offsets of its group.
@@ -176,8 +158,6 @@ impl FeatureLevel {
     pub(crate) const KEY_PLACEMENT: Self = Self::V0_7;
     /// An erasure of keys ends with a search for orphans of any age, and a further sweep of its table.
     pub(crate) const LAST_ORPHAN_SEARCH: Self = Self::V0_7;
-    /// A sweep that has found its table damaged is repeated, and erasures wait for that.
-    pub(crate) const DAMAGED_SWEEPS: Self = Self::V0_7;
     /// A reset also forgets the deaths in a removed topic that it adds again.
     pub(crate) const RESET_FORGETS_RESUMED_DEATHS: Self = Self::V0_7;
 }

@@ -380,7 +380,7 @@ fn check_shape(offsets: &[OffsetCommit]) -> Result<(), Problem> {
 /// contrast to append units: an offset of the old topic has no meaning in the new one.
 fn check_plain_offset(topics: &Topics, offset: &OffsetCommit, past_end: bool) -> Result<(), Problem> {
     let topic = topics.of_unit(offset.on.topic).map_err(|problem| match problem.code {
-        ErrorCode::StaleRouting => Problem { code: ErrorCode::TopicRecreated, ..problem },
+        ErrorCode::StaleRouting => problem.with_code(ErrorCode::TopicRecreated),
         _ => problem,
     })?;
     check_offset(topic, offset, past_end)

@@ -13,11 +13,11 @@ use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
-use carnax_core::topic::{
-    APPEND_DURABILITY, AppendDurability, ConfigEntries, KafkaValue, TIMESTAMP_AFTER_MAX, TimestampType,
-    TopicName, nearest_entries,
+use carnax_core::topic::{APPEND_DURABILITY, ConfigEntries, TIMESTAMP_AFTER_MAX, TimestampType, TopicName};
+use carnax_rpc::{
+    AlterTopic, AppendDurability, CreateTopic, KafkaValue, PartitionOffsets, TopicConfig, TopicDescription,
+    TopicRef, nearest_entries,
 };
-use carnax_rpc::{AlterTopic, CreateTopic, PartitionOffsets, TopicConfig, TopicDescription, TopicRef};
 use imbl::{OrdMap, OrdSet, Vector};
 
 pub(crate) use self::deletion::{Deletion, NAMESAKES_MAX};

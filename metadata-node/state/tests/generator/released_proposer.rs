@@ -1,5 +1,6 @@
 //! The form in which the leaders of old releases have stored a command, for tests that write their logs.
 
+use carnax_core::id::TableFileId;
 use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_rpc as rpc;
 use carnax_rpc::mirror::{MirrorChange, TopicChange};
@@ -29,6 +30,17 @@ pub(crate) fn wrapped(command: Command) -> Command {
             Some(queue) => Command::PutQueueWakeup(PutQueueWakeup { wakeup, queue }),
         },
         command => command,
+    }
+}
+
+/// The id of a table's metadata file, in the form that the workers of a level choose.
+pub(crate) fn metadata_file_id(file: TableFileId, level: FeatureLevel) -> TableFileId {
+    if level >= FeatureLevel::V0_7 {
+        file.into_protected()
+    } else if level == FeatureLevel::V0_6 {
+        file.into_uuid()
+    } else {
+        file
     }
 }
 

@@ -418,17 +418,13 @@ fn one_object_takes_up_to_1000_runs_of_a_partition_and_the_next_follows_at_once(
 }
 
 #[test]
-fn below_level_12_each_run_of_a_partition_needs_an_object() {
+fn level_11_refuses_several_runs_of_a_partition_in_one_object() {
     let mut fixture = Fixture::new();
     fixture.raise_level(FeatureLevel(11));
     fixture.alternate(3);
-    let mut upgraded = Cluster { state: fixture.cluster.state.clone(), ..fixture.cluster };
-    upgraded.apply(Command::RaiseLevel { to: FeatureLevel::V0_3 }).unwrap();
-    let all_runs = fixture.replacement(&answer::plan_flush(&upgraded.state, &BTreeSet::new()).unwrap());
+    let all_runs =
+        fixture.replacement(&answer::plan_flush(&fixture.cluster.state, &BTreeSet::new()).unwrap());
     assert_eq!(code(fixture.cluster.apply(Command::ReplaceSlices(all_runs))), ErrorCode::InvalidValue);
-
-    assert!(fixture.flush_next() && fixture.flush_next());
-    fixture.flush();
 }
 
 #[test]

@@ -45,7 +45,8 @@ fn simulate(cases: u32) -> Coverage {
         ..ProptestConfig::default()
     };
     let coverage = RefCell::new(Coverage::default());
-    let levels = proptest::sample::select(vec![FeatureLevel(10), FeatureLevel::V0_3, FeatureLevel::CURRENT]);
+    let levels =
+        proptest::sample::select(vec![FeatureLevel::V0_4, FeatureLevel::FLOOR, FeatureLevel::CURRENT]);
     let result = TestRunner::new(config).run(&(levels, steps()), |(level, steps)| {
         let mut simulation = LogSimulation::of_level(level);
         for step in &steps {

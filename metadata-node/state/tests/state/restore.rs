@@ -6,7 +6,7 @@ use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId, PartitionIndex, 
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::{self, GapSegment, NewCluster};
-use carnax_metadata_state::{Command, Reply, answer, invariant};
+use carnax_metadata_state::{Command, FeatureLevel, Fence, Reply, answer, invariant};
 use carnax_rpc::FetchFrom;
 
 use crate::formats::golden_files::cluster_with_jobs;
@@ -44,6 +44,23 @@ fn a_restored_cluster_keeps_the_log_but_no_sessions_members_and_nodes() {
 
     let repeated = restore::begin(&mut cluster.state, &new_cluster());
     assert_eq!(code(repeated), ErrorCode::StaleIncarnation);
+}
+
+#[test]
+fn only_an_older_state_is_raised_to_the_floor_even_if_it_is_fenced() {
+    for level in [FeatureLevel::V0_5, FeatureLevel::FLOOR, FeatureLevel::CURRENT] {
+        let mut cluster = Cluster::of_level(level);
+        cluster.apply(Command::SetFence { fence: Fence { number: 1, is_closed: true } }).unwrap();
+        let before = cluster.state.clone();
+
+        restore::raise_to_floor(&mut cluster.state).unwrap();
+        assert_eq!(cluster.state.feature_level(), Some(level.max(FeatureLevel::FLOOR)));
+        assert_eq!(
+            (cluster.state.log_time(), cluster.state.applied()),
+            (before.log_time(), before.applied())
+        );
+        assert_eq!(invariant::check(&cluster.state), Vec::<String>::new());
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{
-    Command, Entry, FeatureLevel, Outcome, Reply, State, answer, invariant, snapshot,
+    Command, Entry, FeatureLevel, Outcome, Reply, State, answer, invariant, restore, snapshot,
 };
 use carnax_rpc::{
     CommitSegments, CreateTopic, DeleteTopic, FetchFrom, FetchPlan, OpenSession, PlanFetch, PurgeTopic,
@@ -87,6 +87,12 @@ impl Cluster {
         let entry =
             Entry { level: self.level, log_time: Timestamp::from_millis(self.now), commands: vec![command] };
         self.state.apply(LogIndex(self.index), &entry).remove(0)
+    }
+
+    /// The first step of each restore and promotion.
+    pub(crate) fn raise_to_floor(&mut self) {
+        restore::raise_to_floor(&mut self.state).unwrap();
+        self.level = self.level.max(FeatureLevel::FLOOR);
     }
 
     pub(crate) fn incarnation(&self) -> Incarnation {

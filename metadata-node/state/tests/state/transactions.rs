@@ -313,6 +313,7 @@ impl Fixture {
             address: "new:1".to_owned(),
             disk: 99,
         };
+        self.cluster.raise_to_floor();
         let mut voters: Vec<NodeId> = vec![restore::begin(&mut self.cluster.state, &new).unwrap()];
         self.cluster.index = self.cluster.state.applied().0;
         for disk in [2, 3] {

@@ -97,7 +97,7 @@ fn check_member(
         None => check_owner(topics, &request.group, group, Some(member), moves, true),
     };
     checked.map_err(|problem| match problem.code {
-        ErrorCode::Fenced => Problem { code: ErrorCode::NotOwner, ..problem },
+        ErrorCode::Fenced => problem.with_code(ErrorCode::NotOwner),
         _ => problem,
     })
 }

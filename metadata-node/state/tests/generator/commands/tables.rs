@@ -10,10 +10,11 @@ use carnax_rpc::{
     CommitTable, CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, DropTable, MarkTable,
     PlanTable, RegisterSchema, ReportTable, SchemaFormat, SchemaGuid, SchemaReference, StoredSchema,
     SubjectConfig, SubjectDescription, SubjectVersion, TableFault, TableJob, TablePlan, TableProgress,
-    TableSchedule, TableVersion, TopicRef, level,
+    TableSchedule, TableVersion, TopicRef,
 };
 
 use crate::draw::Draw;
+use crate::released_proposer::metadata_file_id;
 
 fn plan(draw: &Draw) -> Option<TablePlan> {
     answer::plan_table(draw.state, &PlanTable { topic: draw.topic()?, claims: false }, draw.now).ok()
@@ -33,7 +34,8 @@ pub(crate) fn commit(draw: &Draw) -> Option<Command> {
     let (needs_merge, needs_compaction) = (draw.chance(10), draw.chance(10));
     let faults = [TableFault::Skipped, TableFault::Uncertain, TableFault::Stopped];
     let file = TableFileId::from_bytes(draw.segment().to_bytes());
-    let file = carnax_rpc::metadata_file_id(file, plan.level);
+    let level = FeatureLevel(plan.level);
+    let file = metadata_file_id(file, level);
     Some(Command::CommitTable(CommitTable {
         incarnation: plan.incarnation,
         table: plan.table.id,
@@ -43,8 +45,8 @@ pub(crate) fn commit(draw: &Draw) -> Option<Command> {
         restart,
         complete_at: draw.maybe(50, || draw.now),
         schedule: TableSchedule { needs_merge, needs_compaction, ..TableSchedule::default() },
-        fault: draw.maybe(20, || draw.one_of(&faults)).filter(|_| plan.level >= level::TABLE_CONDITION),
-        returns_to: draw.maybe(50, || draw.now).filter(|_| restart && plan.level >= level::REPAIR_UNDO),
+        fault: draw.maybe(20, || draw.one_of(&faults)).filter(|_| level >= FeatureLevel::V0_5),
+        returns_to: draw.maybe(50, || draw.now).filter(|_| restart && level >= FeatureLevel::V0_6),
     }))
 }
 

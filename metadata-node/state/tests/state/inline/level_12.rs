@@ -53,8 +53,7 @@ fn segments_of_128_kib_are_stored_from_level_12_on() {
 fn heavy_the_state_stores_16_mib_below_level_12_and_is_flushed_at_that_size_afterwards() {
     let size = 16 * 1024 - 256;
     let mut fixture = at_level(11);
-    for stored in 0..1_023 {
-        assert_eq!(fixture.is_flush_due(), stored >= 512, "{stored}");
+    for _ in 0..1_023 {
         assert!(!fixture.must_upload(size, 1));
     }
     assert!(fixture.must_upload(size + 1, 1));

@@ -100,6 +100,14 @@ fn a_restore_recognizes_retries_and_allows_one_gap() {
 }
 
 #[test]
+fn the_restore_of_a_backup_without_hashes_of_batches_stores_a_possible_retry_again() {
+    let mut client = Client::new(FeatureLevel::V0_5, 3);
+    client.writer.cluster.raise_to_floor();
+    client.restore();
+    assert_eq!(client.send(1, [2, 3, 3]), ["accepted 3", "accepted 4", "duplicate 4"]);
+}
+
+#[test]
 fn only_producers_from_before_a_restore_begin_with_any_sequence() {
     let mut client = Client::new(FeatureLevel::CURRENT, 0);
     client.restore();

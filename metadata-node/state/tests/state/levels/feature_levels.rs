@@ -118,7 +118,7 @@ fn every_setting_has_a_level() {
 
 #[test]
 fn released_settings_keep_their_defaults_levels_and_ranges() {
-    use carnax_core::metadata::ClusterSettings as Released;
+    use carnax_rpc::ClusterSettings as Released;
 
     for (name, default) in Released::default_entries() {
         assert_eq!(ClusterSettings::default_entries()[&name], default, "{name}");

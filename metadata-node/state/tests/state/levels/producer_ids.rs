@@ -61,6 +61,7 @@ fn restored_copies_have_their_own_ids() {
             address: "copy:1".to_owned(),
             disk: 2,
         };
+        restore::raise_to_floor(&mut state).unwrap();
         restore::begin(&mut state, &new).unwrap();
         let mut copy = Writer::of(Cluster { index: state.applied().0, state, ..original.cluster });
         copy.cluster.apply(delete("t")).unwrap();

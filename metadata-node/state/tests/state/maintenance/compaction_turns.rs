@@ -124,16 +124,12 @@ fn a_job_continues_after_the_last_one_even_with_a_new_leader() {
 }
 
 #[test]
-fn one_plan_has_a_thousand_small_partitions_if_the_cluster_and_the_worker_support_it() {
+fn one_plan_has_a_thousand_small_partitions_if_the_worker_has_memory_for_them() {
     let mut leader = Leader::new(FeatureLevel::CURRENT, 1_000, &WITH_LAG);
     assert_eq!(leader.ask(&PlanCompaction::default()).len(), 1);
     let lease = leader.take("a").unwrap();
     assert_eq!(indexes(&leader.plan(lease, 1_000)), leader.partitions);
     assert!(!leader.needs_worker());
-
-    let mut old = Leader::new(FeatureLevel(11), 5, &WITH_LAG[..1]);
-    let lease = old.take("a").unwrap();
-    assert_eq!(old.plan(lease, 1_000).len(), 1);
 }
 
 #[test]
@@ -157,11 +153,9 @@ fn workers_get_different_partitions_and_only_as_many_start_as_there_are_plans() 
 }
 
 #[test]
-fn one_worker_compacts_at_a_level_that_admits_workers_of_version_0_5() {
+fn level_14_gives_the_job_to_one_worker() {
     let mut leader = Leader::new(FeatureLevel(14), 5, &WITH_LAG);
-    let lease = leader.take("a").unwrap();
-    assert_eq!(indexes(&leader.plan(lease, 2)), [0, 1]);
-    assert!(!leader.needs_worker());
+    assert!(leader.take("a").is_some());
     assert_eq!(leader.take("b"), None);
 }
 
@@ -227,13 +221,11 @@ fn an_erasure_gets_one_worker_and_does_not_wait_for_a_long_round() {
 
 #[test]
 fn an_erasure_waits_for_every_plan_that_may_have_the_erased_slices_even_after_an_election() {
-    for (kind, names_lease) in
-        [(JobKind::CompactKeys, true), (JobKind::CompactKeys, false), (JobKind::Merge, true)]
-    {
+    for kind in [JobKind::CompactKeys, JobKind::Merge] {
         let mut leader = Leader::new(FeatureLevel::CURRENT, 1, &WITH_LAG);
         let take = Command::TakeJob(TakeJob { worker: "a".to_owned(), kind: Some(kind) });
         let Ok(Reply::JobTaken(taken)) = leader.writer.cluster.apply(take) else { panic!() };
-        let lease = names_lease.then_some(taken.job.unwrap().lease);
+        let lease = Some(taken.job.unwrap().lease);
         let id = leader.start_erasure();
         let ask = |plans: &mut RunningPlans, cluster: &Cluster| {
             plans.note_request(&cluster.state, kind, lease, at(cluster.now));

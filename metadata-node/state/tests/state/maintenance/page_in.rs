@@ -84,7 +84,6 @@ fn a_round_that_was_planned_without_the_slices_of_a_page_cannot_finish() {
 fn pages_wait_for_level_12_and_keep_the_age_of_slices_with_an_unset_timestamp() {
     let (mut log, pages) = paged_log(11, UNSET);
     let cluster = &mut log.writer.cluster;
-    assert_eq!(answer::pages_to_page_in(&cluster.state), []);
     assert_eq!(code(cluster.apply(page_in(&pages[1]))), ErrorCode::FeatureLevelTooLow);
     cluster.level.0 = 12;
     cluster.apply(Command::RaiseLevel { to: cluster.level }).unwrap();

@@ -140,20 +140,18 @@ fn lengths(parts: &[MergePart]) -> Vec<usize> {
 }
 
 #[test]
-fn a_round_takes_all_partitions_when_one_is_due_but_only_at_level_12() {
-    for (level, expected) in [(FeatureLevel(11), vec![32]), (FeatureLevel::V0_3, vec![32, 31, 1])] {
-        let mut leader = Leader::new(level, 3, FOREVER);
-        leader.append(1, 0..3, 100);
-        leader.append(30, 0..2, 100);
-        assert_eq!(leader.plan("a"), []);
-        leader.append(1, 0..1, 100);
-        assert_eq!(lengths(&leader.plan("a")), expected, "level {level}");
-    }
+fn a_round_takes_all_partitions_when_one_is_due() {
+    let mut leader = Leader::new(FeatureLevel::CURRENT, 3, FOREVER);
+    leader.append(1, 0..3, 100);
+    leader.append(30, 0..2, 100);
+    assert_eq!(leader.plan("a"), []);
+    leader.append(1, 0..1, 100);
+    assert_eq!(lengths(&leader.plan("a")), [32, 31, 1]);
 }
 
 #[test]
 fn each_object_is_read_once_although_partitions_grow_at_different_rates() {
-    let mut leader = Leader::new(FeatureLevel::V0_3, 10, FOREVER);
+    let mut leader = Leader::new(FeatureLevel::FLOOR, 10, FOREVER);
     leader.writer.alter_settings(&[("merge.slices", Some("8"))]).unwrap();
     let mut read = Vec::new();
     let mut plans = 0;
@@ -179,7 +177,7 @@ fn each_object_is_read_once_although_partitions_grow_at_different_rates() {
 
 #[test]
 fn workers_get_different_rounds_and_an_abandoned_round_is_offered_again() {
-    let mut leader = Leader::new(FeatureLevel::V0_3, 10, FOREVER);
+    let mut leader = Leader::new(FeatureLevel::FLOOR, 10, FOREVER);
     leader.writer.alter_settings(&[("merge.bytes", Some("10000"))]).unwrap();
     leader.append(35, 0..10, 100);
     let plans = ["a", "b", "c", "d"].map(|worker| leader.plan(worker));
@@ -198,7 +196,7 @@ fn workers_get_different_rounds_and_an_abandoned_round_is_offered_again() {
 
 #[test]
 fn slices_that_a_round_leaves_behind_do_not_block_later_rounds() {
-    let mut leader = Leader::new(FeatureLevel::V0_3, 2, FOREVER);
+    let mut leader = Leader::new(FeatureLevel::FLOOR, 2, FOREVER);
     leader.append(32, 0..2, 100);
     // The worker cannot read the slices of the first partition.
     let first = leader.plan("a");
@@ -210,7 +208,7 @@ fn slices_that_a_round_leaves_behind_do_not_block_later_rounds() {
 
 #[test]
 fn a_round_fits_the_object_of_a_released_worker_and_needs_level_12() {
-    let mut leader = Leader::new(FeatureLevel::V0_3, 5_000, FOREVER);
+    let mut leader = Leader::new(FeatureLevel::FLOOR, 5_000, FOREVER);
     for first in [0, 1_000, 0, 2_000, 3_000, 4_000] {
         leader.append(1, first..first + 1_000, 100);
     }
@@ -225,7 +223,7 @@ fn a_round_fits_the_object_of_a_released_worker_and_needs_level_12() {
 
 #[test]
 fn large_slices_are_in_no_round_and_no_slice_of_a_round_is_final() {
-    let mut leader = Leader::new(FeatureLevel::V0_3, 2, FOREVER);
+    let mut leader = Leader::new(FeatureLevel::FLOOR, 2, FOREVER);
     leader.append(1, 0..2, 1 << 20);
     leader.append(32, 0..1, 1 << 20);
     assert_eq!(lengths(&leader.plan("a")), [33]);
@@ -235,7 +233,7 @@ fn large_slices_are_in_no_round_and_no_slice_of_a_round_is_final() {
 
 #[test]
 fn a_round_respects_retention() {
-    let mut leader = Leader::new(FeatureLevel::V0_3, 1, &[("retention.ms", "3600000")]);
+    let mut leader = Leader::new(FeatureLevel::FLOOR, 1, &[("retention.ms", "3600000")]);
     for (segments, minutes) in [(5, 20), (20, 20), (12, 10)] {
         leader.append(segments, 0..1, 100);
         leader.writer.wait(minutes * 60_000);
@@ -249,7 +247,7 @@ fn a_round_respects_retention() {
 fn a_round_waits_for_a_due_key_compaction() {
     for (lag, expected) in [("0", vec![]), ("3600000", vec![40])] {
         let config = [("cleanup.policy", "compact"), ("min.compaction.lag.ms", lag)];
-        let mut leader = Leader::new(FeatureLevel::V0_3, 1, &config);
+        let mut leader = Leader::new(FeatureLevel::FLOOR, 1, &config);
         leader.append(40, 0..1, 100);
         assert_eq!(lengths(&leader.plan("a")), expected, "lag {lag}");
     }

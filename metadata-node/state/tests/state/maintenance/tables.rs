@@ -21,6 +21,7 @@ use carnax_rpc::{
     PlanCompaction, PlanTable, SegmentCommit, TableJob, TablePage, TablePlan, TableSchedule, TableVersion,
 };
 
+use crate::released_proposer::metadata_file_id;
 use crate::support::{Cluster, code, create, delete, reason, segment, slice, topic_id, topic_ref, trim};
 use crate::writer::at;
 
@@ -99,7 +100,7 @@ impl Fixture {
         CommitTable {
             incarnation: plan.incarnation,
             table: plan.table.id,
-            version: TableVersion { number, file: carnax_rpc::metadata_file_id(file, plan.level) },
+            version: TableVersion { number, file: metadata_file_id(file, FeatureLevel(plan.level)) },
             oldest_file: plan.log_time,
             offsets,
             restart: false,

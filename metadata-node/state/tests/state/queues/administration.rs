@@ -287,11 +287,3 @@ fn a_claim_of_dead_letters_passes_the_gap_of_a_restore() {
     let refused = claim(&mut after_restore(FeatureLevel::V0_5), end..end + 1);
     assert_eq!(code(refused), ErrorCode::TooManyRequests, "the rule of level 14 is frozen");
 }
-
-#[test]
-fn a_dry_run_ignores_the_hints_that_the_proposer_would_remove() {
-    let workers = Workers::of_level(FeatureLevel::V0_3, 1, &[]);
-    let to = QueueReset::All(QueueStart::Earliest);
-    let reset = ResetQueue { queue: name(), to, only_if_empty: false, token: Some("app".parse().unwrap()) };
-    answer::check_command(&workers.writer.cluster.state, &reset.into(), workers.now()).unwrap();
-}

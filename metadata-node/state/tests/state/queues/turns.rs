@@ -281,15 +281,13 @@ fn no_number_of_floods_takes_the_part_of_the_last_tenant() {
 }
 
 #[test]
-fn from_level_16_on_a_busy_key_does_not_stop_the_reading_of_other_keys() {
-    for (level, expected) in [(FeatureLevel::V0_6, false), (FeatureLevel::V0_7, true)] {
-        let mut tenants = Tenants::new(level, 1, &[("order", "key")], 100_000);
-        let jobs = (0..5_000).map(|index| Job { time: None, key: if index % 2 == 0 { 0 } else { index } });
-        tenants.append(0, &jobs.collect::<Vec<_>>());
+fn a_busy_key_does_not_stop_the_reading_of_other_keys() {
+    let mut tenants = Tenants::new(FeatureLevel::CURRENT, 1, &[("order", "key")], 100_000);
+    let jobs = (0..5_000).map(|index| Job { time: None, key: if index % 2 == 0 { 0 } else { index } });
+    tenants.append(0, &jobs.collect::<Vec<_>>());
 
-        let delivered = (0..30).flat_map(|_| tenants.work(100, SettleAction::Acknowledge));
-        assert_eq!(delivered.filter(|(_, offset)| offset % 2 == 1).count() == 2_500, expected);
-    }
+    let delivered = (0..30).flat_map(|_| tenants.work(100, SettleAction::Acknowledge));
+    assert_eq!(delivered.filter(|(_, offset)| offset % 2 == 1).count(), 2_500);
 }
 
 #[test]

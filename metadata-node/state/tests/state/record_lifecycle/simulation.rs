@@ -102,13 +102,8 @@ impl LogSimulation {
             ("inline.bytes", Some("4000")),
         ];
         cluster.apply(alter_settings(&settings)).unwrap();
-        let mut config = vec![("retention.ms", "400000")];
-        if level >= FeatureLevel::V0_3 {
-            cluster.apply(alter_settings(&[("topic.default.append.durability", Some("quorum"))])).unwrap();
-        } else {
-            config.push(("append.durability", "quorum"));
-        }
-        cluster.apply(create("t", topic_id(7), COMPACTED, &config)).unwrap();
+        cluster.apply(alter_settings(&[("topic.default.append.durability", Some("quorum"))])).unwrap();
+        cluster.apply(create("t", topic_id(7), COMPACTED, &[("retention.ms", "400000")])).unwrap();
         let config = [
             ("append.durability", "quorum"),
             ("cleanup.policy", "compact,delete"),
@@ -196,8 +191,8 @@ impl LogSimulation {
             Step::DeleteDeadObjects => self.delete_dead_objects(),
             Step::Restart => {
                 self.cluster.state = read_snapshot(&snapshot_bytes(&self.cluster.state)).unwrap();
-                // An upgrade has set it to 0. Lower levels refuse this.
-                let _ = self.cluster.apply(alter_settings(&[("topic.undelete.ms", None)]));
+                // An upgrade has set it to 0.
+                self.cluster.apply(alter_settings(&[("topic.undelete.ms", None)])).unwrap();
                 self.cluster.restart_without("t");
             }
             Step::Wait { millis } => self.cluster.now += millis,

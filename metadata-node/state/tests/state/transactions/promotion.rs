@@ -28,6 +28,7 @@ fn take_over(fixture: &mut Fixture, incarnation: u64) {
         address: "new:1".to_owned(),
         disk: 99,
     };
+    fixture.cluster.raise_to_floor();
     restore::take_over(&mut fixture.cluster.state, &new).unwrap();
     fixture.cluster.index = fixture.cluster.state.applied().0;
     fixture.restart();

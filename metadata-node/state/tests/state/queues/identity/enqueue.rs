@@ -86,7 +86,6 @@ fn the_default_topic_changes_only_when_it_is_removed() {
     }
     workers.apply(reset(QueueReset::WithoutTopics(vec!["a".parse().unwrap()]))).unwrap();
     assert_eq!(workers.define(&["a", "t"]).as_deref(), Some("t"));
-    assert_eq!(Workers::of_level(FeatureLevel::V0_5, 1, &[]).define(&["t"]), None);
 }
 
 #[test]
