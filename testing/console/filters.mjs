@@ -1,4 +1,4 @@
-// Compares the console's filters with a plain evaluation on the sample flights: `node filters.mjs [SEED]`.
+// Compares the console's filters with a plain evaluation on the sample flights: `node testing/console/filters.mjs [SEED]`.
 //
 // A generated filter in a usual spelling must select the same records. With a slip, it must select what was meant, or be refused.
 

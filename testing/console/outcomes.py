@@ -19,6 +19,10 @@ EXPORT = """
     [...document.querySelectorAll("button")].find((it) => it.textContent === "Export NDJSON").click();
     return file.text();
 """
+CENTER = """
+    const { x, y, width, height } = document.querySelector(arguments[0]).getBoundingClientRect();
+    return { x: x + width / 2, y: y + height / 2 };
+"""
 PLACES = "return [...document.querySelectorAll(arguments[0])].map((it) => it.getBoundingClientRect().top + scrollY)"
 # Notes the pauses that the page asks for, and shortens them.
 WATCH_PAUSES = """
@@ -33,6 +37,7 @@ def run(server: Server, page: Page) -> None:
     delete_and_undo(server, page)
     undelete_under_another_name(server, page)
     search_flights(server, page)
+    pause_with_double_click(page)
     keep_rows_in_place(Queue(server, "mail"), page)
     reset_while_records_arrive(server, page)
     preview_waiting_records(server, page)
@@ -157,6 +162,23 @@ def search_flights(server: Server, page: Page) -> None:
     look(page, "search")
 
 
+def pause_with_double_click(page: Page) -> None:
+    def click(selector: str, times: int) -> None:
+        place = page.run(CENTER, selector)
+        for count in range(1, times + 1):
+            for kind in ["mousePressed", "mouseReleased"]:
+                page.devtools("Input.dispatchMouseEvent", type=kind, button="left", clickCount=count, **place)
+
+    page.open("topics/flights/records")
+    page.expect(".state", "Live. 20 records.")
+    click("[data-key=p]", 2)
+    page.expect(".state", "Paused. 20 records.")
+
+    # A label causes a second click, on its field, which must not be ignored.
+    click(".list-tools label", 1)
+    page.expect_part(".records th", "dep_delay")
+
+
 def keep_rows_in_place(queue: Queue, page: Page) -> None:
     ids = queue.append("a", "b", "c")
     queue.kill(3)
@@ -173,6 +195,12 @@ def keep_rows_in_place(queue: Queue, page: Page) -> None:
     page.press_on(f"Redrive {ids[0]}")
     page.expect(".outcome .notice p", "The job was not sent back.")
     assert queue.states(*ids) == ["discarded", "dead", "waiting"]
+
+    page.run("document.querySelector('.age span').textContent = 'earlier'")
+    with page.disconnected():
+        page.click("Refresh")
+        page.expect_part(".scan .problem", "unreachable")
+    page.expect(".age span, td[data-title=Key]", "earlier", "b")
 
 
 def reset_while_records_arrive(server: Server, page: Page) -> None:
@@ -326,6 +354,15 @@ def hide_from_restricted_token(server: Server, page: Page) -> None:
     sign_in({"operations": ["describe"], "groups": {"prefix": ""}})
     page.open("topics/flights")
     page.expect(".empty", "No group reads this topic.")
+
+    everybody = [acl("User:*", "allow", "describe", "*", resource_type="transactional_id"), acl("User:*", "deny", "all", "hr", resource_type="group")]
+    server.call("POST", "/v1/acls", {"add": everybody})
+    sign_in({"operations": ["describe"], "groups": {"prefix": ""}})
+    page.open("groups")
+    page.expect_part(".empty", "It may not see all groups")
+    sign_in()
+    page.open("transactions")
+    page.expect(".empty", "No transaction is open.")
     page.sign_in(TOKEN)
 
 

@@ -21,8 +21,8 @@ export function ignoreDoublePresses() {
 
 /** @param {MouseEvent} event */
 function press(event) {
-  // Keys and scripts cause clicks without a count. A label passes its click on to its field.
-  if (event.detail === 0 || (event.type === "click" && event.timeStamp === lastClick?.timeStamp)) return;
+  // Keys and scripts cause clicks without a count.
+  if (event.detail === 0) return;
   lastKey = null;
 
   if (lastClick && isSecondClick(event, lastClick) && !mayRepeat(event, lastClick)) ignore(event);
@@ -36,11 +36,13 @@ function isSecondClick(event, first) {
 }
 
 /**
- * A double click still selects a word, and turns two pages.
+ * A double click still selects a word, and turns two pages. A label passes its click on to its field.
  * @type {(event: Event, first: Event) => boolean}
  */
 function mayRepeat({ target }, first) {
-  return target === first.target && target instanceof Element && !target.closest("button:not([data-repeats])");
+  if (!(first.target instanceof Element)) return false;
+  if (target === first.target.closest("label")?.control) return true;
+  return target === first.target && !first.target.closest("button:not([data-repeats])");
 }
 
 /** @param {KeyboardEvent} event */

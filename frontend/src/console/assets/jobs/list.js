@@ -41,9 +41,10 @@ export async function jobList(page) {
     const read = `${counted(found.read, "job", "jobs")} read`;
     return { text: phase === "running" ? `Sorting by time: ${read}…` : `Paused with ${read}. Others may be due earlier.`, fraction: found.read / head.counts.scheduled };
   });
-  const load = () => {
+  const load = async () => {
     found = { jobs: [], read: 0, requests: 0 };
-    return scan.start([isByTime ? soonestStep(page, found, wanted, { soonest: wanted }) : pageStep(page, state, found, query.get("after"))]);
+    await scan.start([isByTime ? soonestStep(page, found, wanted, { soonest: wanted }) : pageStep(page, state, found, query.get("after"))]);
+    return found.requests > 0;
   };
   const table = new JobTable(COLUMNS[state], signal);
 

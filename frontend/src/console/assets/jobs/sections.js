@@ -89,11 +89,11 @@ export class QueueHead {
 
   /**
    * Loads the jobs of the page, and shows their age beside the tabs.
-   * @param {() => Promise<void>} load
+   * @param {() => Promise<unknown>} load
    * @returns {Promise<void>}
    */
   snapshot(load) {
-    const snapshot = new Snapshot(this.#page.signal, () => Promise.all([load(), this.#refresh().catch(() => {})]));
+    const snapshot = new Snapshot(this.#page.signal, async () => (await Promise.all([load(), this.#refresh().catch(() => {})]))[0]);
     this.#tabs.append(snapshot.element);
     return snapshot.refresh();
   }

@@ -6,6 +6,8 @@
 //   text      = word | quoted
 
 const LENGTH_MAX = 1_000;
+/** The characters that an error shows on each side of the mistake. */
+const EXCERPT = 16;
 const SPACE = /\s*/y;
 const WORD = /[\p{L}\p{M}\p{N}_.:/@$#+-]+/uy;
 const HEADER = /header:/y;
@@ -109,8 +111,10 @@ class Parser {
   /** @type {(message: string, at?: number) => Error} */
   #error(message, at = this.#at) {
     const before = [...this.#text.slice(0, at)];
-    const lead = before.slice(-24);
-    const excerpt = `${[...lead, ...[...this.#text.slice(at)].slice(0, 12)].join("")}\n${" ".repeat(lead.length)}^`;
+    const after = [...this.#text.slice(at)];
+    const lead = before.length > EXCERPT ? ["…", ...before.slice(-EXCERPT)] : before;
+    const rest = after.length > EXCERPT ? [...after.slice(0, EXCERPT), "…"] : after;
+    const excerpt = `${[...lead, ...rest].join("")}\n${" ".repeat(lead.length)}^`;
     return Object.assign(new Error(`invalid filter at character ${before.length + 1}: ${message}`), { excerpt });
   }
 }

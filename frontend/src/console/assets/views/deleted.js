@@ -21,7 +21,7 @@ const COLUMNS = [
   { title: "Topic", head: true, cell: (topic) => topic.name },
   { title: "Partitions", number: true, kind: "minor", cell: (topic) => count(topic.partitions) },
   { title: "Size", number: true, kind: "minor", cell: (topic) => bytes(topic.bytes) },
-  { title: "Deleted", cell: (topic) => moment(topic.deleted), sort: (topic) => topic.deleted },
+  { title: "Deleted", kind: "minor", cell: (topic) => moment(topic.deleted), sort: (topic) => topic.deleted },
   { title: "Expires", cell: (topic) => fullMoment(topic.expires), sort: (topic) => topic.expires },
   { title: "Undelete", untitled: true, fixed: true, cell: (topic) => rowButton("Undelete…", `Undelete ${topic.name}`, () => askToUndelete(topic)) },
 ];

@@ -77,7 +77,7 @@ export function staleFailure(error, updated) {
 export class Snapshot {
   /**
    * @param {AbortSignal} signal
-   * @param {() => Promise<unknown>} load
+   * @param {() => Promise<unknown>} load returns false if it has kept the old data, and says why itself
    */
   constructor(signal, load) {
     const age = h("span", null);
@@ -85,8 +85,7 @@ export class Snapshot {
     /** Rejects if the data cannot be read. */
     this.refresh = inTurn(async () => {
       const started = Date.now();
-      await load();
-      age.textContent = `As of ${time(started)}`;
+      if ((await load()) !== false) age.textContent = `As of ${time(started)}`;
       problem.replaceChildren();
     });
     const reload = () => this.refresh().catch((error) => problem.replaceChildren(failure(error)));
