@@ -1,6 +1,6 @@
 //! Lines as the values of records: a first run, a second one that may conflict with it, and a rebuild.
 
-use carnax_table::{Columns, Content, Record, Rules, Survey, Writer};
+use carnax_table::{Columns, Content, Record, Survey, Writer};
 
 pub(crate) fn fuzz(data: &[u8]) {
     let record = |value| Record { value: Some(value), content: Content::Plain, ..Record::default() };
@@ -11,7 +11,7 @@ pub(crate) fn fuzz(data: &[u8]) {
 }
 
 fn export(columns: &Columns, records: &[Record<'_>]) -> Columns {
-    let mut survey = Survey::new(columns, Rules::default());
+    let mut survey = Survey::new(columns, &[]);
     records.iter().for_each(|record| survey.add(record));
     let columns = survey.finish();
     let mut names = std::collections::BTreeSet::new();

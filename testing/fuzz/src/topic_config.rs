@@ -1,7 +1,7 @@
 //! Topic names and configurations in JSON.
 
-use carnax_core::topic::{ConfigEntries, KafkaValue, TopicName};
-use carnax_rpc::TopicConfig;
+use carnax_core::topic::{ConfigEntries, TopicName};
+use carnax_rpc::{KafkaValue, TopicConfig};
 
 pub(crate) fn fuzz(data: &[u8]) {
     if let Ok(name) = serde_json::from_slice::<TopicName>(data) {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax::{
-    AlterSettingsRequest, AlterTopic, Client, ConfigValue, FetchRequest, Offset, PartitionIndex, RequestError,
-};
+use carnax::admin::{AlterSettingsRequest, AlterTopic, ConfigValue};
+use carnax::raw::FetchRequest;
+use carnax::{Client, Offset, PartitionIndex, RequestError};
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord, RecordRefused};
 use carnax_core::time::Timestamp;

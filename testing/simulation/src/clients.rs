@@ -1,19 +1,21 @@
 //! Writers and readers, and the setup that all clients share.
 
 pub(crate) mod backlog;
+pub(crate) mod below_floor;
 pub(crate) mod keyed;
 pub(crate) mod operator;
 pub(crate) mod registry;
+pub(crate) mod upgrade;
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax::{
-    AlterSettingsRequest, Client, ConfigValue, Connection, Connector, FetchRequest, Offset, PartitionIndex,
-    RequestError,
-};
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
+use carnax::client::{Connection, Connector};
+use carnax::raw::FetchRequest;
+use carnax::{Client, Offset, PartitionIndex, RequestError};
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::http::AppendResponse;
 use carnax_core::limits;
@@ -72,7 +74,7 @@ impl Connector for SimulatedConnector {
 }
 
 /// A client of some frontends. It retries only requests without side effects, so that no append is stored twice.
-pub(crate) fn client(frontends: &[&str], seed: u64) -> Result<Client, carnax::BuildError> {
+pub(crate) fn client(frontends: &[&str], seed: u64) -> Result<Client, carnax::error::BuildError> {
     builder(frontends, seed)
         .request_timeout(Duration::from_secs(12))
         .operation_timeout(Duration::from_secs(15))
@@ -84,7 +86,7 @@ pub(crate) fn client_with_timeout(
     frontend: &str,
     seed: u64,
     timeout: Duration,
-) -> Result<Client, carnax::BuildError> {
+) -> Result<Client, carnax::error::BuildError> {
     builder(&[frontend], seed).request_timeout(timeout).operation_timeout(timeout).build()
 }
 
@@ -99,7 +101,7 @@ fn builder(frontends: &[&str], seed: u64) -> carnax::client::ClientBuilder {
 }
 
 /// A client of each frontend.
-pub(crate) fn clients(seed: u64) -> Result<[Client; 2], carnax::BuildError> {
+pub(crate) fn clients(seed: u64) -> Result<[Client; 2], carnax::error::BuildError> {
     Ok([client(&FRONTENDS[..1], seed)?, client(&FRONTENDS[1..], seed)?])
 }
 

@@ -26,7 +26,8 @@ mod user;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax::{AlterSettingsRequest, Client, ConfigValue};
+use carnax::Client;
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
 use carnax_object_store::MemoryStore;
 use futures::FutureExt;
 use futures::future::join_all;

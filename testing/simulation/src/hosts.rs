@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::bucket::RemoteStore;
 use crate::damage;
 use crate::scenario::combined::WideRounds;
-use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, Scenario};
+use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, Scenario, UPGRADE_WAIT};
 use crate::sqs::host::RemoteQueues;
 use crate::world::resets::ServerNetwork;
 use crate::world::{SeededEntropy, SimulatedClock, admin_token};
@@ -40,8 +40,10 @@ pub(crate) struct NodeHost {
     entropy: Arc<SeededEntropy>,
     log: LogLength,
     backup: BackupSettings,
-    /// Whether the node starts with the previous version.
+    /// Whether the node starts as a build of `old_level`.
     is_old: Arc<AtomicBool>,
+    old_level: FeatureLevel,
+    raises_level: bool,
 }
 
 impl NodeHost {
@@ -63,7 +65,13 @@ impl NodeHost {
             log: scenario.log,
             backup,
             is_old: Arc::new(AtomicBool::new(scenario.operations.has_upgrade)),
+            old_level: scenario.operations.level_below_floor.unwrap_or(FeatureLevel::FLOOR),
+            raises_level: scenario.operations.is_upgrade_automatic,
         }
+    }
+
+    pub(crate) fn is_old(&self) -> bool {
+        self.is_old.load(Ordering::Relaxed)
     }
 
     /// Uses the newest version from the next start on.
@@ -82,16 +90,18 @@ impl NodeHost {
 
     /// Runs the node until the host crashes.
     pub(crate) async fn run(self) -> HostResult {
+        let defaults = carnax_metadata_node::Settings::local("unused".into(), unused_url()?);
         let settings = carnax_metadata_node::Settings {
             node_listen: format!("{}:7001", self.name),
             http_listen: format!("{}:7101", self.name),
             bootstrap: node_addresses(self.voters),
             backup: self.backup.clone(),
-            feature_level_max: self.is_old.load(Ordering::Relaxed).then_some(FeatureLevel::V0_3.0),
+            feature_level_max: self.is_old().then_some(self.old_level.0),
+            upgrade_wait: if self.raises_level { UPGRADE_WAIT } else { defaults.upgrade_wait },
             tls: plaintext(),
             log: self.log,
             admin_token: admin_token().map(str::parse).transpose()?,
-            ..carnax_metadata_node::Settings::local("unused".into(), unused_url()?)
+            ..defaults
         };
         let components = carnax_metadata_node::Components {
             clock: Arc::new(self.clock.clone()),

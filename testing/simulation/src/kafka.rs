@@ -32,7 +32,7 @@ const IN_FLIGHT_MAX: usize = 5;
 const RETRY_DURATION_AFTER_FAULTS: Duration = Duration::from_secs(15);
 
 /// Creates the topic of Kafka clients, as soon as the cluster works.
-async fn create_topic(seed: u64) -> Result<(), carnax::BuildError> {
+async fn create_topic(seed: u64) -> Result<(), carnax::error::BuildError> {
     let client = clients::client(&FRONTENDS, seed)?;
     clients::create_topic(&client, KAFKA_TOPIC, KAFKA_PARTITIONS, &clients::KEEP_ALL).await;
     Ok(())

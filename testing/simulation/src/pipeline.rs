@@ -12,7 +12,9 @@ pub(crate) mod worker;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use carnax::{AlterSettingsRequest, Client, ConfigValue, FetchRequest, Offset, PartitionIndex, Start};
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
+use carnax::raw::FetchRequest;
+use carnax::{Client, Offset, PartitionIndex, Start};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::dead_letter_header;
 use carnax_core::record;

@@ -14,9 +14,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use carnax::{AlterSettingsRequest, Client, ConfigValue};
+use carnax::Client;
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
+use carnax_core::http::{ClusterStatus, NodeRole};
 use carnax_core::limits::JOB_LEASE;
-use carnax_core::metadata::{ClusterStatus, NodeRole};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc;

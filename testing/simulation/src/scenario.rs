@@ -73,6 +73,8 @@ const KAFKA_CONNECTIONS: i64 = 2;
 pub(crate) const KAFKA_MEMBERS: [&str; 3] = ["classic-1", "classic-2", "classic-3"];
 
 pub(crate) const BACKUP_INTERVAL_MS: u64 = 500;
+/// The time without old nodes and callers after which the leader ends an automatic upgrade.
+pub(crate) const UPGRADE_WAIT: Duration = Duration::from_secs(5);
 
 /// Smaller seeds, which people choose, have ticks of one millisecond and the longest duration.
 const SMALL_SEEDS_END: u64 = 1 << 20;
@@ -92,6 +94,8 @@ const QUORUM_SEEDS: u64 = 10_000_000;
 const OUTAGE_SEEDS: u64 = 12_000_000;
 /// From here on, the metadata nodes limit the rate of small appends in the seeds with transactions.
 const INLINE_RATE_SEEDS: u64 = 25_000_000;
+/// From this seed on, an upgrade may begin below the floor, end by itself, and meet small appends and changing settings.
+const UPGRADE_SEEDS: u64 = 36_000_000;
 /// The smallest `inline.bytes` of seeds with inline segments of up to 128 KiB.
 const LARGER_INLINE_BYTES: u64 = 300_000;
 /// A short `idempotency.window.ms`. Clients retry for less than half of it.
@@ -329,8 +333,8 @@ impl Scenario {
             scenario.log.entries_kept = LOG_ENTRIES_KEPT[random.index(LOG_ENTRIES_KEPT.len())];
         }
         scenario.operations = Operations::draw(seed, scenario.disks_lost_at.is_some());
-        // Older feature levels do not support these changes.
-        if seed >= CHANGING_CONFIG_SEEDS && !scenario.operations.has_upgrade {
+        let has_plain_upgrade = scenario.operations.has_upgrade && seed < UPGRADE_SEEDS;
+        if seed >= CHANGING_CONFIG_SEEDS && !has_plain_upgrade {
             let mut random = SplitMix(seed ^ 0x7e_57a);
             scenario.changes_timestamp_type = random.chance(600);
             let clocks_are_right = !scenario.has_clock_steps && !scenario.has_clock_leaps;
@@ -344,7 +348,7 @@ impl Scenario {
             scenario.consumers = KAFKA_CONSUMERS.len();
         }
         scenario.scale_planned_times();
-        if seed >= QUORUM_SEEDS && !scenario.operations.has_upgrade {
+        if seed >= QUORUM_SEEDS && !has_plain_upgrade {
             scenario.add_inline(SplitMix(seed ^ 0x900_12d));
         }
         if seed >= OUTAGE_SEEDS {

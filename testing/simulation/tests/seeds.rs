@@ -378,6 +378,15 @@ fn forwarded_producers_with_old_timestamps_continue_after_a_promotion() {
 }
 
 #[test]
+fn an_upgrade_ends_by_itself_and_keeps_the_records_from_below_the_floor() {
+    let first =
+        |feature: carnax_simulation::Feature| (36_000_000..).find(|seed| feature.is_in(*seed)).unwrap();
+    let seeds =
+        [carnax_simulation::Feature::AutomaticUpgrade, carnax_simulation::Feature::BelowFloor].map(first);
+    run_selected(&seeds, &[], &["automatic upgrades", "appends below the floor"]);
+}
+
+#[test]
 fn one_way_resets_keep_all_promises_and_repeat_byte_for_byte() {
     run_selected(&[], &[18_002_629], &["one-way resets"]);
 }

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use carnax_metadata_state::FeatureLevel;
-
 use crate::clients::client;
 use crate::history::Recorder;
 use crate::hosts::HostResult;
 use crate::scenario::{FRONTENDS, Operations, RECOVERY_TIMEOUT};
 use crate::world::{SplitMix, faults_end, now};
 
-/// Runs until the faults have ended and the cluster has its new feature level.
+/// Runs until the faults have ended and, unless the leader does that by itself, it has raised the feature level.
 pub(crate) async fn run(seed: u64, operations: Operations, recorder: Recorder) -> HostResult {
     let mut random = SplitMix(seed);
     let client = client(&FRONTENDS, seed)?;
-    let mut needs_upgrade = operations.has_upgrade;
+    let mut needs_upgrade = operations.has_upgrade && !operations.is_upgrade_automatic;
     while now() < faults_end() || needs_upgrade {
         tokio::time::sleep(random.between(Duration::from_millis(500), Duration::from_secs(4))).await;
         if operations.has_transfers && now() < faults_end() && random.chance(700) {
@@ -25,7 +23,7 @@ pub(crate) async fn run(seed: u64, operations: Operations, recorder: Recorder) -
         }
         if needs_upgrade {
             // Fails while there is an old node.
-            match client.admin().upgrade_cluster(Some(FeatureLevel::CURRENT.0), false).await {
+            match client.admin().upgrade_cluster(false).await {
                 Ok(_) => needs_upgrade = false,
                 Err(error) if now() < faults_end() + RECOVERY_TIMEOUT => {
                     tracing::debug!(%error, "failed to raise the feature level, retrying");
@@ -33,9 +31,6 @@ pub(crate) async fn run(seed: u64, operations: Operations, recorder: Recorder) -
                 Err(error) => return Err(format!("failed to raise the feature level: {error:?}").into()),
             }
         }
-    }
-    if operations.has_upgrade {
-        recorder.count("upgrades");
     }
     Ok(())
 }

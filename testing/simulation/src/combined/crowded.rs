@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carnax::{AlterTopic, EraseKeys, ErasureState};
+use carnax::admin::{AlterTopic, EraseKeys, ErasureState};
 use carnax_core::error_code::SideEffects;
 use tokio::time::{sleep, timeout};
 

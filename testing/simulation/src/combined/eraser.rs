@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use carnax::{Client, EraseKeys, Erasure, PartitionIndex};
+use carnax::admin::{EraseKeys, Erasure};
+use carnax::{Client, PartitionIndex};
 use carnax_core::record::Compression;
 use tokio::time::timeout;
 

@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use carnax::{Client, Quotas};
+use carnax::Client;
+use carnax::admin::Quotas;
 use carnax_core::error_code::ErrorCode;
 use serde_json::json;
 use tokio::time::timeout;

@@ -3,8 +3,9 @@
 
 use std::error::Error;
 
+use carnax::Client;
+use carnax::admin::Quotas;
 use carnax::admin::acl::{Acl, Operation, Principal, Resource};
-use carnax::{Client, Quotas};
 use carnax_core::access::Token;
 use carnax_core::error_code::ErrorCode;
 use serde_json::json;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use carnax::{Client, InvalidGrant, NewToken, Quotas};
+use carnax::Client;
+use carnax::admin::{InvalidGrant, NewToken, Quotas};
 use serde_json::{Value as Json, json};
 
 use crate::clients::{keyed, retry};

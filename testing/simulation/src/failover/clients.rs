@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax::{AlterSettingsRequest, ConfigValue, PartitionIndex};
-use carnax_core::metadata::ClusterStatus;
+use carnax::PartitionIndex;
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
+use carnax_core::http::ClusterStatus;
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use carnax_rpc::DescribeCluster;
 use futures::future::join_all;

@@ -9,7 +9,8 @@ use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
-use carnax::{Client, MirrorOptions, MirrorState, Promotion};
+use carnax::Client;
+use carnax::admin::{MirrorOptions, MirrorState, Promotion};
 use futures::FutureExt;
 use futures::future::{select_all, try_join, try_join_all};
 use serde_json::json;

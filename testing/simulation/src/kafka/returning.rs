@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax::{AlterSettingsRequest, ConfigValue};
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
 use carnax_kafka::KafkaError;
 use tokio::time::sleep;
 

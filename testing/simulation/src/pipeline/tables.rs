@@ -9,7 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax::{AlterSettingsRequest, Client, ConfigValue};
+use carnax::Client;
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
 use carnax_core::object_key::{TABLES, table_metadata};
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use carnax_rpc::{ListTables, TableSummary};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{ClusterStatus, NodeStatus};
+use carnax_core::http::{ClusterStatus, NodeStatus};
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use carnax_rpc::DescribeCluster;
 use tokio::time::sleep;

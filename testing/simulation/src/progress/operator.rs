@@ -4,8 +4,8 @@ use std::error::Error;
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
+use carnax_core::http::{ClusterStatus, NodeRole};
 use carnax_core::id::NodeId;
-use carnax_core::metadata::{ClusterStatus, NodeRole};
 use carnax_metadata_state::FeatureLevel;
 use serde_json::{Value as Json, json};
 use tokio::time::{sleep, timeout};

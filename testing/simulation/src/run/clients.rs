@@ -6,7 +6,7 @@ use carnax_object_store::MemoryStore;
 use turmoil::Sim;
 
 use crate::bucket::Objects;
-use crate::clients::{Clients, backlog, operator};
+use crate::clients::{Clients, backlog, below_floor, operator, upgrade};
 use crate::combined::CombinedRun;
 use crate::history::Recorder;
 use crate::hosts::{HostResult, NodeHost};
@@ -98,7 +98,7 @@ pub(super) fn add(
     if scenario.has_backlog() {
         clients.add(backlog::run(seeds.next(), recorder.clone()));
     }
-    add_operations(sim, &mut clients, scenario, recorder);
+    add_operations(sim, &mut clients, scenario, nodes, recorder);
     sim.client("clients", async {
         clients.run().await?;
         final_reads.await
@@ -229,8 +229,14 @@ async fn read_everything(seed: u64, scenario: Scenario, recorder: Recorder) -> H
     members::read_final_offsets(seed, &recorder).await
 }
 
-/// Adds the queues with their client, and the operator.
-fn add_operations(sim: &mut Sim<'_>, clients: &mut Clients, scenario: &Scenario, recorder: &Recorder) {
+/// Adds the queues with their client, the operator, and the checks of an upgrade.
+fn add_operations(
+    sim: &mut Sim<'_>,
+    clients: &mut Clients,
+    scenario: &Scenario,
+    nodes: &[NodeHost],
+    recorder: &Recorder,
+) {
     let operations = &scenario.operations;
     let mut seeds = SplitMix(scenario.seed ^ 0x0be7);
     if operations.has_queues {
@@ -246,5 +252,14 @@ fn add_operations(sim: &mut Sim<'_>, clients: &mut Clients, scenario: &Scenario,
     }
     if operations.has_transfers || operations.has_upgrade {
         clients.add(operator::run(seeds.next(), operations.clone(), recorder.clone()));
+    }
+
+    if operations.is_upgrade_automatic {
+        clients.add(upgrade::watch_automatic(nodes.to_vec(), recorder.clone()));
+    } else if operations.has_upgrade {
+        clients.add(upgrade::watch_manual(nodes.to_vec(), recorder.clone()));
+    }
+    if operations.level_below_floor.is_some() {
+        clients.add(below_floor::run(seeds.next(), recorder.clone()));
     }
 }

@@ -23,7 +23,9 @@ impl Scenario {
         let has_other_plan =
             self.progress.is_some() || self.outage.is_some() || self.has_clock_steps || self.has_clock_leaps;
 
+        // Levels below the floor can lack the pause of deletions.
         self.seed >= WRONG_CLOCK_SEEDS
+            && self.operations.level_below_floor.is_none()
             && depends_on_time
             && !has_other_plan
             && SplitMix(self.seed ^ 0xc10c).chance(500)

@@ -31,6 +31,10 @@ pub enum Feature {
     KafkaRestore,
     /// Kafka clients run during an upgrade
     KafkaUpgrade,
+    /// The leader raises the feature level after the last call of an old frontend, from seed 36,000,000 on
+    AutomaticUpgrade,
+    /// The nodes write at a level below the floor before they are upgraded, from seed 36,000,000 on
+    BelowFloor,
     /// A long outage of a node, a frontend or both, with a bound on all waiting times
     Outage,
     /// An outage: a node loses the other nodes for more than a minute, but not the frontends
@@ -159,6 +163,8 @@ impl Feature {
             Self::ReturningProducers => scenario.has_returning_producers(),
             Self::KafkaRestore => scenario.has_kafka && scenario.disks_lost_at.is_some(),
             Self::KafkaUpgrade => scenario.has_kafka && scenario.operations.has_upgrade,
+            Self::AutomaticUpgrade => scenario.operations.is_upgrade_automatic,
+            Self::BelowFloor => scenario.operations.level_below_floor.is_some(),
             Self::Outage => has_outage,
             Self::IsolatedNode => outage(|fault| matches!(fault, Fault::IsolateNode { from_all: false, .. })),
             Self::FrontendWithoutStore => outage(|fault| matches!(fault, Fault::CutOffFromStore { .. })),

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use super::{FAILING_FSYNC_SEEDS, FRONTENDS, Fault, NODES};
+use carnax_metadata_state::FeatureLevel;
+
+use super::{FAILING_FSYNC_SEEDS, FRONTENDS, Fault, NODES, UPGRADE_SEEDS};
 use crate::world::SplitMix;
 
 #[derive(Debug, Clone, Default)]
@@ -12,6 +14,10 @@ pub(crate) struct Operations {
     pub(crate) has_transfers: bool,
     /// Whether the nodes start with an older version and are replaced one by one.
     pub(crate) has_upgrade: bool,
+    /// Whether the leader ends that upgrade by itself, instead of an operator.
+    pub(crate) is_upgrade_automatic: bool,
+    /// The level of that version, if it is older than the previous release.
+    pub(crate) level_below_floor: Option<FeatureLevel>,
     /// Whether there are queues for messages that become records, and for events.
     pub(crate) has_queues: bool,
     /// In the order of their times.
@@ -81,7 +87,17 @@ impl Operations {
             }
         }
         planned.sort_by_key(|planned| planned.at);
-        Self { has_transfers, has_upgrade, has_queues, planned }
+        let mut operations = Self { has_transfers, has_upgrade, has_queues, planned, ..Self::default() };
+        if has_upgrade && seed >= UPGRADE_SEEDS {
+            operations.vary_upgrade(SplitMix(seed ^ 0xf_1002));
+        }
+        operations
+    }
+
+    fn vary_upgrade(&mut self, mut random: SplitMix) {
+        let old_levels: Vec<_> = (FeatureLevel::V0_3.0..FeatureLevel::FLOOR.0).map(FeatureLevel).collect();
+        self.is_upgrade_automatic = random.chance(500);
+        self.level_below_floor = random.chance(400).then(|| old_levels[random.index(old_levels.len())]);
     }
 }
 

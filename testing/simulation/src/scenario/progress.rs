@@ -109,9 +109,7 @@ impl Scenario {
         }
 
         let progress = Progress::draw(random);
-        // Older feature levels do not tolerate wrong clocks.
-        let has_upgrade = progress.commands.contains(&Command::Upgrade)
-            && !progress.faults.iter().any(|fault| matches!(fault, LastingFault::WrongClock(..)));
+        let has_upgrade = progress.commands.contains(&Command::Upgrade);
         let inline =
             InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000, is_rate_of_nodes: false };
         let mut base = Self::draw_base(seed);

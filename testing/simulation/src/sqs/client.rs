@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use carnax::{Client, FetchRequest, Offset, PartitionIndex, RequestError};
+use carnax::raw::FetchRequest;
+use carnax::{Client, Offset, PartitionIndex, RequestError};
 use carnax_core::record::Batch;
 use carnax_rpc::CommitEvent;
 use carnax_sqs::{BATCH_ENTRIES_MAX, MessageQueue, OutgoingMessage, Receipt, Receive, send_one};

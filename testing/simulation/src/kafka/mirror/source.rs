@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax::{AlterTopic, Client};
+use carnax::Client;
+use carnax::admin::AlterTopic;
 use carnax_frontend::Role;
 use carnax_kafka::ApiKey;
 use carnax_metadata_node::Disk;

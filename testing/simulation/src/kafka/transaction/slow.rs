@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use carnax_object_store::FaultRates;
-use carnax_rpc::level;
 use tokio::time::sleep;
 
 use super::super::brokers::Brokers;
@@ -11,7 +10,7 @@ use super::super::requests::transactions::{FENCED, Pair, Protocol, Sender};
 use super::super::requests::{Stamp, stamped};
 use super::super::wire::Failure;
 use crate::bucket::Objects;
-use crate::clients::{self, KEEP_ALL, create_topic, keyed, retry};
+use crate::clients::{self, KEEP_ALL, create_topic, keyed};
 use crate::history::Recorder;
 use crate::history::pipeline::Record;
 use crate::hosts::HostResult;
@@ -32,10 +31,6 @@ pub(crate) async fn run(seed: u64, objects: &Objects, recorder: &Recorder) -> Ho
         return Ok(());
     }
     let client = clients::client(&FRONTENDS, seed)?;
-    let cluster = retry(async || client.admin().cluster().await).await;
-    if cluster.metadata.feature_level < Some(level::TRANSACTION_WAITS) {
-        return Ok(());
-    }
     create_topic(&client, TOPIC, 1, &KEEP_ALL).await;
 
     let failed = |failure: Failure| format!("waits count against the timeout of a transaction: {failure:?}");
