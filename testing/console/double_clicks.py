@@ -38,8 +38,9 @@ WATCH = """
         watch.running += 1;
         try {
             const response = await send(target, options);
-            await response.clone().arrayBuffer();
-            return response;
+            // The page continues in the same task, so it is never idle between two requests.
+            const text = await response.text();
+            return Object.assign(response, { text: async () => text, json: async () => JSON.parse(text) });
         } finally {
             watch.running -= 1;
         }
