@@ -41,12 +41,12 @@ pub use carnax_core::http::{
     TopicUsageResponse, TransactionDetailsResponse, TransactionPartitionResponse, TransactionResponse,
     UsageCost, UsageResponse,
 };
-pub use carnax_core::id::NodeId;
-pub use carnax_core::metadata::{
+pub use carnax_core::http::{
     AssignedTopic, ClusterUpgraded, CommitEvent, CommittedRange, GroupPhase, GroupSummary, JobDescription,
     JobKind, MaintenanceDescription, QueueTotals, TokenDescription, TransactionState, UsageMonth,
     WakeupDescription,
 };
+pub use carnax_core::id::NodeId;
 pub use carnax_core::name::TransactionalId;
 pub use carnax_core::quota::Quotas;
 pub use carnax_core::usage::{Prices, StoreRequests, Traffic};

@@ -247,7 +247,7 @@ impl AtomicAppend {
     /// Stores the only record of the append unless its topic has had one with this key, from any client. A repeat gets
     /// the first response, with `duplicate` set, even if its record differs.
     ///
-    /// The key has 1 to 1,024 bytes. Servers before version 0.5 refuse the append.
+    /// The key has 1 to 1,024 bytes.
     pub fn once(mut self, key: impl AsRef<str>) -> Self {
         self.once = Some(key.as_ref().to_owned());
         self
@@ -261,13 +261,12 @@ impl AtomicAppend {
     }
 
     /// Ends the key of [`once`](Self::once) when its job starts. This cannot be combined with [`once_for`](Self::once_for).
-    /// Servers before version 0.7 refuse the append.
     pub fn once_until_start(mut self) -> Self {
         self.once_until_start = true;
         self
     }
 
-    /// Lets the append fail unless a queue reads its topics. Clusters below feature level 15 ignore this.
+    /// Lets the append fail unless a queue reads its topics.
     pub(crate) fn read_by(mut self, queue: &str) -> Self {
         self.reader = Some(queue.to_owned());
         self

@@ -7,7 +7,7 @@ use carnax_core::record::{BatchBuilder, Compression, NewRecord, RecordRefused};
 
 /// The records of one partition, in batches of at most `batch_bytes` before compression. A larger record gets its own
 /// batch of at most `batch_bytes_max`. Without compression, records with a delivery time get small batches, because
-/// queues read them one by one. The result can be appended with [`Raw`](crate::Raw).
+/// queues read them one by one. The result can be appended with [`Raw`](crate::raw::Raw).
 #[derive(Debug)]
 pub struct Batches {
     batch_bytes: usize,

@@ -70,7 +70,6 @@ impl Client {
             attempt_timeout: self.shared.request_timeout,
             repeat_unknown,
             handled_by_caller: None,
-            is_single_attempt: false,
         }
     }
 
@@ -80,12 +79,6 @@ impl Client {
         operation: Operation,
     ) -> Result<ApiResponse, RequestError> {
         self.shared.transport.execute(request, operation).await
-    }
-
-    /// Makes one attempt, for callers that must change a request before they repeat it.
-    pub(crate) async fn execute_once(&self, request: &ApiRequest) -> Result<ApiResponse, RequestError> {
-        let operation = Operation { is_single_attempt: true, ..self.operation(false) };
-        self.execute(request, operation).await
     }
 
     pub(crate) fn transport(&self) -> &Transport {
@@ -104,17 +97,6 @@ impl Client {
         let endpoints = self.shared.transport.transport.endpoints();
         let endpoint = endpoints.get(endpoints.select(Instant::now())).to_string();
         RequestError::Refused { document, retry_after: None, endpoint }
-    }
-
-    /// Replaces the error with which a server before version 0.5 refuses a route or a parameter.
-    pub(crate) fn too_old(&self, feature: &str, refusal: &RequestError) -> RequestError {
-        self.older_than("0.5", feature, refusal)
-    }
-
-    pub(crate) fn older_than(&self, version: &str, feature: &str, refusal: &RequestError) -> RequestError {
-        let detail =
-            format!("the server does not support {feature}: upgrade the cluster to version {version}");
-        self.refusal(ErrorCode::FeatureLevelTooLow, &detail, |_| ()).with_side_effects(refusal.side_effects())
     }
 
     /// The delay after failure number `failures`, counted from 1.

@@ -129,8 +129,8 @@ impl RequestError {
         }
     }
 
-    /// Returns the error code that the frontend reported, such as `topic_not_found`. It may be newer than this SDK: codes
-    /// after version 0.3 have no [`ErrorCode`].
+    /// Returns the error code that the frontend reported, such as `topic_not_found`. It may be newer than this SDK, and
+    /// then has no [`ErrorCode`].
     pub fn code(&self) -> Option<&str> {
         self.problem().map(|document| document.code.as_str())
     }
@@ -214,6 +214,13 @@ impl RequestError {
     pub(crate) fn invalid(reason: impl fmt::Display) -> Self {
         Self::Invalid { reason: reason.to_string() }
     }
+}
+
+/// Adds the remedy to a problem that shows that the server lacks a route or a field.
+pub(crate) fn blame_older_server(document: &mut ProblemDocument) {
+    document.detail.push_str(
+        "; the server may be older than this client: upgrade the servers first, and run `carnax cluster upgrade`",
+    );
 }
 
 /// Whether a proxy uses this status for a temporary failure. Web servers answer an unknown method with 501.

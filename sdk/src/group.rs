@@ -34,7 +34,7 @@ mod partition;
 mod process;
 mod rebalance;
 
-pub use carnax_core::metadata::Assignor;
+pub use carnax_core::http::Assignor;
 pub use carnax_core::name::{GroupName, MemberId, TopicPattern};
 
 pub use builder::GroupBuilder;

@@ -73,7 +73,6 @@ mod held_lease;
 mod persist;
 mod queue_topics;
 mod retry;
-mod root_names;
 mod route;
 mod settings;
 mod time;
@@ -84,7 +83,19 @@ pub use self::{
     admin::Admin, client::Client, consumer::Consumer, error::RequestError, group::GroupConsumer,
     producer::Producer, queue::Queue, record::Record, topic::Topic,
 };
-pub use root_names::*;
+
+// The examples import these from the root too. Their documentation is in their modules.
+#[doc(no_inline)]
+pub use self::{
+    admin::{CommitEvent, GroupOffsetResponse},
+    append::OffsetMove,
+    client::{ClientBuilder, Sign},
+    consumer::{ConsumedRecord, OffsetReset, Start},
+    error::{ErrorCode, SideEffects},
+    queue::{ReceivedMessage, WorkOptions},
+    record::{Compression, Offset, PartitionIndex, Timestamp},
+    topic::TopicId,
+};
 
 /// Compiles the examples of the README and the manual.
 #[cfg(doctest)]

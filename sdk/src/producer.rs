@@ -55,16 +55,16 @@ pub use error::ProduceError;
 /// **Order.** Records of a partition, and therefore of a key, are stored in the order in which their calls of `send`
 /// returned. This holds with several requests in flight, after retries and failures, and when the partition count
 /// changes (for a key: among the records with the same count). Records after a failed one are still sent, unless the
-/// producer [stops at the first failure](crate::ProducerBuilder::stop_at_failure).
+/// producer [stops at the first failure](crate::producer::ProducerBuilder::stop_at_failure).
 ///
-/// **Epochs.** By default, a producer has a random id. With a [`producer_id`](crate::ProducerBuilder::producer_id), it
+/// **Epochs.** By default, a producer has a random id. With a [`producer_id`](crate::producer::ProducerBuilder::producer_id), it
 /// fences earlier producers with the same id, and later ones fence it: its requests then fail with `fenced`. If a
 /// request expires with an unknown outcome, the producer raises its epoch before it sends anything else, which
 /// determines the outcome. The cluster forgets a random id a few minutes after its last append, so a process can start any
 /// number of producers, and need not close them. Their epochs are times in seconds.
 ///
-/// **Without idempotence** ([`idempotent`](crate::ProducerBuilder::idempotent)), a request with an unknown outcome is
-/// repeated and may be stored twice, unless [`retry_unknown_outcomes`](crate::ProducerBuilder::retry_unknown_outcomes)
+/// **Without idempotence** ([`idempotent`](crate::producer::ProducerBuilder::idempotent)), a request with an unknown outcome is
+/// repeated and may be stored twice, unless [`retry_unknown_outcomes`](crate::producer::ProducerBuilder::retry_unknown_outcomes)
 /// is disabled. The order is kept only with one request in flight per partition.
 ///
 /// **Dropping.** When the last clone is dropped, accepted records are still sent while the runtime exists.
@@ -144,12 +144,6 @@ impl Producer {
         failures.latest.filter(|_| failures.count > known).map_or(Ok(()), Err)
     }
 
-    /// Like [`try_flush`](Self::try_flush), but does not report failures.
-    #[deprecated(note = "use `try_flush`")]
-    pub async fn flush(&self) {
-        self.handle.shared.flush().await;
-    }
-
     /// Returns the id of the producer, or none without idempotence.
     pub fn id(&self) -> Option<&ProducerId> {
         self.handle.shared.producer.as_ref()
@@ -161,18 +155,8 @@ impl Producer {
     /// # Errors
     /// As for [`try_flush`](Self::try_flush).
     pub async fn try_close(&self) -> Result<(), ProduceError> {
-        self.end().await;
-        self.try_flush().await
-    }
-
-    /// Like [`try_close`](Self::try_close), but does not report failures. [`try_flush`](Self::try_flush) still does afterwards.
-    #[deprecated(note = "use `try_close`")]
-    pub async fn close(&self) {
-        self.end().await;
-    }
-
-    async fn end(&self) {
         self.handle.shared.close();
         self.handle.sender.wait().await;
+        self.try_flush().await
     }
 }

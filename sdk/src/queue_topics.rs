@@ -14,15 +14,13 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct QueueTopics(Mutex<BTreeMap<String, (String, Instant)>>);
 
 impl QueueTopics {
-    /// The last topic that was found, and whether it can be used without asking.
-    pub(crate) fn get(&self, queue: &str) -> Option<(String, bool)> {
-        self.topics().get(queue).map(|(topic, until)| (topic.clone(), Instant::now() < *until))
+    /// The topic, if it can be used without asking. The cluster refuses a job if the topic has left the queue.
+    pub(crate) fn get(&self, queue: &str) -> Option<String> {
+        self.topics().get(queue).filter(|(_, until)| Instant::now() < *until).map(|(topic, _)| topic.clone())
     }
 
-    /// `is_checked`: whether the cluster refuses a job when the topic has left the queue.
-    pub(crate) fn insert(&self, queue: &str, topic: &str, is_checked: bool) {
-        let until = Instant::now() + if is_checked { AGE_MAX } else { Duration::ZERO };
-        self.topics().insert(queue.to_owned(), (topic.to_owned(), until));
+    pub(crate) fn insert(&self, queue: &str, topic: &str) {
+        self.topics().insert(queue.to_owned(), (topic.to_owned(), Instant::now() + AGE_MAX));
     }
 
     pub(crate) fn remove(&self, queue: &str) {

@@ -114,10 +114,6 @@ impl Record {
         }
     }
 
-    pub(crate) fn is_scheduled(&self) -> bool {
-        self.headers.iter().any(|header| header.key == DELIVER_AT_HEADER)
-    }
-
     /// Sets the partition, regardless of the key.
     #[must_use]
     pub fn to_partition(mut self, partition: PartitionIndex) -> Self {

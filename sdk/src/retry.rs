@@ -45,14 +45,12 @@ pub(crate) struct Operation {
     pub(crate) repeat_unknown: bool,
     /// A retryable error that the caller handles itself.
     pub(crate) handled_by_caller: Option<ErrorCode>,
-    /// Whether the caller handles all retryable errors itself.
-    pub(crate) is_single_attempt: bool,
 }
 
 impl Operation {
     fn may_repeat(&self, error: &RequestError) -> bool {
         let is_safe = error.side_effects() == SideEffects::None || self.repeat_unknown;
-        let is_handled = self.is_single_attempt || self.handled_by_caller.is_some_and(|code| error.is(code));
+        let is_handled = self.handled_by_caller.is_some_and(|code| error.is(code));
         error.retryable() && is_safe && !is_handled
     }
 }

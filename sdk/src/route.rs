@@ -15,7 +15,6 @@ pub(crate) struct Route {
     pub(crate) topic_id: TopicId,
     pub(crate) partition_count: u32,
     pub(crate) batch_bytes_max: usize,
-    pub(crate) can_schedule: bool,
     /// How many concurrent requests of a producer the frontend keeps in order. Only Lambda functions state a limit.
     pub(crate) in_flight_max: Option<NonZeroUsize>,
     /// The size of the batches in a request, if the frontend states a limit.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::http::header::REQUEST_ID;
 use http::header::{AUTHORIZATION, USER_AGENT};
-use http::{Request, Response, StatusCode};
+use http::{Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
@@ -97,13 +97,9 @@ impl Transport {
 
     async fn send(&self, index: usize, request: &ApiRequest) -> Result<ApiResponse, RequestError> {
         let (endpoint, signer) = (self.endpoints.get(index), &self.signers[index]);
-        let (mut response, unsigned) = self.exchange(endpoint, signer, request).await?;
-        if response.status == StatusCode::UNAUTHORIZED && unsigned.is_none() && signer.suspend() {
-            let (second, unsigned) = self.exchange(endpoint, signer, request).await?;
-            if signer.refusal(&second, unsigned.as_deref()).is_none() {
-                response = second;
-            }
-        } else if let Some(error) = signer.refusal(&response, unsigned.as_deref()) {
+        let (response, unsigned) = self.open(endpoint, signer, request).await?;
+        let response = self.collect(endpoint, request, response).await?;
+        if let Some(error) = signer.refusal(&response, unsigned.as_deref()) {
             return Err(error);
         }
         if !response.is_success() {
@@ -116,16 +112,6 @@ impl Transport {
         }
         self.has_succeeded.store(true, Ordering::Relaxed);
         Ok(response)
-    }
-
-    async fn exchange(
-        &self,
-        endpoint: &Endpoint,
-        signer: &Signer,
-        request: &ApiRequest,
-    ) -> Result<(ApiResponse, Unsigned), RequestError> {
-        let (response, unsigned) = self.open(endpoint, signer, request).await?;
-        Ok((self.collect(endpoint, request, response).await?, unsigned))
     }
 
     /// Sends a request with its credentials, and waits for the headers of the response.

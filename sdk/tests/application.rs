@@ -131,7 +131,7 @@ async fn perform(
             json!([job.state, job.message.and_then(|message| message.due_at)])
         }
         "list" => list(client, name, text).await?,
-        "counts" => json!(client.admin().queue_details(name).await?.message_counts()),
+        "counts" => json!(client.admin().queue_details(name).await?.counts),
         "redrive" => json!(queue.redrive([text]).await?.redriven),
         "cancel" => json!(queue.cancel(text).await?),
         "cancel_many" => json!(queue.cancel_many(Vec::<String>::deserialize(&call[1])?).await?),

@@ -11,9 +11,11 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
+use carnax::admin::{ListedMessage, MessageState};
+use carnax::queue::{Outcome, Reject};
 use carnax::{
-    Admin, Client, ClientBuilder, ConsumedRecord, ListedMessage, MessageState, OffsetReset, Outcome,
-    ReceivedMessage, Record, Reject, RequestError, Timestamp, Topic, WorkOptions,
+    Admin, Client, ClientBuilder, ConsumedRecord, OffsetReset, ReceivedMessage, Record, RequestError,
+    Timestamp, Topic, WorkOptions,
 };
 use futures::TryStreamExt;
 use serde::Deserialize;

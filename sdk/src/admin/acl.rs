@@ -50,29 +50,19 @@ pub struct Acl {
 impl Acl {
     /// Allows an operation on a resource.
     pub fn allowing(principal: Principal<'_>, operation: Operation, resource: Resource<'_>) -> Self {
-        Self::of_text(
-            &principal.to_string(),
-            &operation.to_string(),
-            resource.resource_type(),
-            resource.name(),
-        )
+        Self {
+            principal: principal.to_string(),
+            resource_type: resource.resource_type().to_owned(),
+            pattern: "literal".to_owned(),
+            name: resource.name().to_owned(),
+            operation: operation.to_string(),
+            permission: "allow".to_owned(),
+        }
     }
 
     /// Denies an operation on a resource, which overrides every permission except `Admin`.
     pub fn denying(principal: Principal<'_>, operation: Operation, resource: Resource<'_>) -> Self {
         Self { permission: "deny".to_owned(), ..Self::allowing(principal, operation, resource) }
-    }
-
-    /// Allows an operation on the resource with a name.
-    #[deprecated(note = "use `allowing`")]
-    pub fn allow(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
-        Self::of_text(principal, operation, resource_type, name)
-    }
-
-    /// Denies an operation on the resource with a name.
-    #[deprecated(note = "use `denying`")]
-    pub fn deny(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
-        Self { permission: "deny".to_owned(), ..Self::of_text(principal, operation, resource_type, name) }
     }
 
     /// Makes the name a prefix.
@@ -104,17 +94,6 @@ impl Acl {
     /// Returns whether it denies the operation.
     pub fn is_deny(&self) -> bool {
         self.permission == "deny"
-    }
-
-    fn of_text(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
-        Self {
-            principal: principal.to_owned(),
-            resource_type: resource_type.to_owned(),
-            pattern: "literal".to_owned(),
-            name: name.to_owned(),
-            operation: operation.to_owned(),
-            permission: "allow".to_owned(),
-        }
     }
 }
 

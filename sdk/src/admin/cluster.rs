@@ -2,11 +2,10 @@
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::http::{
-    AddNodeRequest, AlterSettingsRequest, ClusterResponse, SettingsResponse, TransferLeadershipRequest,
-    UpgradeClusterRequest,
+    AddNodeRequest, AlterSettingsRequest, ClusterResponse, ClusterUpgraded, MaintenanceDescription,
+    SettingsResponse, TransferLeadershipRequest, UpgradeClusterRequest,
 };
 use carnax_core::id::NodeId;
-use carnax_core::metadata::{ClusterUpgraded, MaintenanceDescription};
 use http::Method;
 use serde::{Deserialize, Serialize};
 
@@ -18,13 +17,13 @@ use crate::transport::ApiRequest;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClusterDetails {
-    /// The [name](Admin::cluster_name) of the cluster. Frontends up to version 0.6 send none.
+    /// The [name](Admin::cluster_name) of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The state of the cluster.
     #[serde(flatten)]
     pub cluster: ClusterResponse,
-    /// The reasons of `cluster` with their kinds. Frontends up to version 0.4 send none.
+    /// The reasons of `cluster` with their kinds.
     #[serde(default)]
     pub concerns: Vec<ClusterConcern>,
     /// None unless a follower reports to the cluster.
@@ -75,7 +74,7 @@ impl Admin {
     /// Needs no permission.
     ///
     /// # Errors
-    /// Any [`RequestError`]; `route_not_found` from frontends up to version 0.6.
+    /// Any [`RequestError`].
     pub async fn cluster_name(&self) -> Result<String, RequestError> {
         #[derive(Deserialize)]
         struct Named {
@@ -89,7 +88,7 @@ impl Admin {
     /// Returns the traffic, the failed requests and the latency of the last minutes, as the JSON of `GET /v1/cluster/activity`.
     ///
     /// # Errors
-    /// Any [`RequestError`]; `route_not_found` from servers up to version 0.6.
+    /// Any [`RequestError`].
     pub async fn activity(&self) -> Result<serde_json::Value, RequestError> {
         self.send(&ApiRequest::new(Method::GET, "/v1/cluster/activity"), true).await?.json()
     }
@@ -107,12 +106,12 @@ impl Admin {
     /// state, which can take some time.
     ///
     /// # Errors
-    /// `conflict` if the version of the leader does not support checksums; any other [`RequestError`].
+    /// Any [`RequestError`].
     pub async fn compare_states(&self) -> Result<ClusterResponse, RequestError> {
         self.send(&ApiRequest::new(Method::GET, "/v1/cluster?checksums=true"), true).await?.json()
     }
 
-    /// Lets a frontend read one object from its object store. Frontends up to version 0.6 succeed without a read.
+    /// Lets a frontend read one object from its object store.
     ///
     /// # Errors
     /// `object_store_unavailable` with the answer of the store; any other [`RequestError`].
@@ -148,19 +147,14 @@ impl Admin {
         }
     }
 
-    /// Raises the feature level of the cluster to `to`, or to the highest level that the leader supports. With
-    /// `dry_run`, only returns the result. Nodes of an older version cannot run at the new level.
+    /// Raises the feature level now to the highest one that the leader supports, instead of waiting for the automatic raise.
+    /// With `dry_run`, only returns the result. Servers of the previous release cannot run at the new level.
     ///
     /// # Errors
-    /// `conflict` for a lower level than the current one, or if a node does not support the level, with one reason per
-    /// node; any other [`RequestError`].
-    pub async fn upgrade_cluster(
-        &self,
-        to: Option<u32>,
-        dry_run: bool,
-    ) -> Result<ClusterUpgraded, RequestError> {
+    /// `conflict` if a node does not support the level, with one reason per node; any other [`RequestError`].
+    pub async fn upgrade_cluster(&self, dry_run: bool) -> Result<ClusterUpgraded, RequestError> {
         let request = ApiRequest::new(Method::POST, "/v1/cluster/upgrade");
-        self.send(&request.json(&UpgradeClusterRequest { to, dry_run })?, true).await?.json()
+        self.send(&request.json(&UpgradeClusterRequest { to: None, dry_run })?, true).await?.json()
     }
 
     /// Transfers the leadership of the metadata cluster to a node, or to any voter that is up to date.

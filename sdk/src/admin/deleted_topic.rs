@@ -41,7 +41,7 @@ impl Admin {
     /// Lists all deleted topics, or those that had a name, in order of their deletion.
     ///
     /// # Errors
-    /// `route_not_found` before version 0.4; any other [`RequestError`].
+    /// Any [`RequestError`].
     pub async fn list_deleted_topics(&self, name: Option<&str>) -> Result<Vec<DeletedTopic>, RequestError> {
         let name = name.map(parse::<TopicName>).transpose()?;
         let name = name.map(|name| format!("name={name}")).unwrap_or_default();

@@ -54,9 +54,9 @@ pub enum Destruction<'a> {
     SkipDamagedTableRecords(&'a str),
     /// [`Admin::delete_mirror`].
     DeleteMirror(&'a str),
-    /// [`Registry::delete`](crate::Registry::delete), of one version or of all.
+    /// [`Registry::delete`](crate::registry::Registry::delete), of one version or of all.
     DeleteSchemas(&'a str, Option<u32>),
-    /// [`Registry::delete_permanently`](crate::Registry::delete_permanently).
+    /// [`Registry::delete_permanently`](crate::registry::Registry::delete_permanently).
     DeleteSchemasPermanently(&'a str, Option<u32>),
     /// [`Admin::confirm_table_columns`], which can replace values.
     ConfirmTableColumns(&'a str, &'a [ConfirmedColumn]),
@@ -77,11 +77,10 @@ impl Admin {
     /// Counts what a call would destroy, and changes nothing. It needs the permission of that call.
     ///
     /// # Errors
-    /// `route_not_found` from a frontend before version 0.6; the error of the call if its resource does not exist; any other
-    /// [`RequestError`].
+    /// The error of the call if its resource does not exist; any other [`RequestError`].
     pub async fn dry_run(&self, call: Destruction<'_>) -> Result<DryRun, RequestError> {
         let mut request = call.request()?;
-        // A frontend before version 0.6 could ignore the parameter `dry_run`, but does not know this path.
+        // Unlike the parameter `dry_run`, a path cannot be ignored by a server that lacks the feature.
         request.path.insert_str(0, "/dry-run");
         self.send(&request, true).await?.json()
     }

@@ -54,7 +54,7 @@ pub struct Erasure {
     pub records: u64,
     /// The rows of the table that were found so far.
     pub rows: u64,
-    /// For each text key, and then for each key of bytes. Empty in lists, for old erasures, and below feature level 14.
+    /// For each text key, and then for each key of bytes. Empty in lists, and for old erasures.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<ErasedKey>,
     /// Offsets that could not be searched or rewritten.

@@ -5,10 +5,9 @@ use std::mem;
 
 use carnax_core::http::{
     CommitOffsetsRequest, CommitOffsetsResponse, DeletedGroupResponse, GroupDetailsResponse,
-    GroupOffsetsResponse, GroupResponse, GroupsResponse, LeftGroupResponse, ResetOffsetsRequest,
+    GroupOffsetsResponse, GroupSummary, GroupsResponse, LeftGroupResponse, ResetOffsetsRequest,
     ResetOffsetsResponse, ResetTo,
 };
-use carnax_core::metadata::GroupSummary;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::topic::TopicName;
 use http::Method;
@@ -59,15 +58,6 @@ impl Admin {
                 None => return Ok(groups),
             }
         }
-    }
-
-    /// Returns a part of [`group_details`](Self::group_details).
-    ///
-    /// # Errors
-    /// `group_not_found`; any other [`RequestError`].
-    #[deprecated(note = "use `group_details`")]
-    pub async fn describe_group(&self, group: &str) -> Result<GroupResponse, RequestError> {
-        Ok(self.group_details(group).await?.description)
     }
 
     /// Describes a group, its assignment strategy, and the partitions that each member has, releases and awaits.

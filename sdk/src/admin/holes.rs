@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::{Admin, topic_request};
 use crate::error::RequestError;
 
-/// A topic with the counts of its partitions, which frontends before version 0.7 omit.
+/// A topic, with the counts of its partitions if they were requested.
 #[derive(Debug, Deserialize)]
 pub(crate) struct CountedTopic {
     #[serde(flatten)]

@@ -1,8 +1,7 @@
-//! Single jobs by their ids, and purging and resetting a queue. The cluster needs feature level 14.
+//! Single jobs by their ids, and purging and resetting a queue.
 
 use std::fmt;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::MessageId;
 use carnax_core::time::Timestamp;
 use http::Method;
@@ -109,7 +108,7 @@ impl Admin {
     /// Returns the job that holds a once key, in any topic of a queue or in one of them; none if the key is free.
     ///
     /// # Errors
-    /// `queue_not_found`; `feature_level_too_low` before version 0.6 of the cluster; any other [`RequestError`].
+    /// `queue_not_found`; any other [`RequestError`].
     pub async fn find_job(
         &self,
         queue: &str,
@@ -120,10 +119,7 @@ impl Admin {
         let path = format!("/messages?encoding=base64&once={}{topic}", percent_encoded(once));
         let mut request = queue_request(Method::GET, queue, &path)?;
         request.response_bytes_max = MESSAGES_RESPONSE_BYTES_MAX;
-        let response = self.send(&request, true).await;
-        let response =
-            response.map_err(|error| self.needs_field("once", "finding a job by its once key", error))?;
-        Ok(response.json::<Found>()?.messages.pop())
+        Ok(self.send(&request, true).await?.json::<Found>()?.messages.pop())
     }
 
     /// Cancels 1 to 1,000 unfinished jobs. A cancellation came in time if the state is [`JobState::Cancelled`].
@@ -170,10 +166,9 @@ impl Admin {
     /// the dead letters, and to that topic.
     ///
     /// # Errors
-    /// `queue_not_found`; `feature_level_too_low` from servers before version 0.6; any other [`RequestError`].
+    /// `queue_not_found`; any other [`RequestError`].
     pub async fn redrive_all(&self, queue: &str, to: Option<&str>) -> Result<Redriven, RequestError> {
-        let redriven = self.redrive_pages(queue, json!({ "all": true, "to": to })).await;
-        redriven.map_err(|error| self.needs_field("to", "a redrive to a topic", error))
+        self.redrive_pages(queue, json!({ "all": true, "to": to })).await
     }
 
     /// Cancels all unfinished jobs, and discards all dead ones. Not repeated if the outcome is unknown.
@@ -192,17 +187,6 @@ impl Admin {
         self.send(&queue_request(Method::POST, queue, "/reset")?.json(&json!({ "to": to }))?, false)
             .await?
             .json()
-    }
-
-    /// Names the feature if the server does not know a field of version 0.6, or not even its route.
-    fn needs_field(&self, field: &str, feature: &str, error: RequestError) -> RequestError {
-        let unknown = format!("unknown field `{field}`");
-        if error.is(ErrorCode::RouteNotFound)
-            || error.problem().is_some_and(|problem| problem.detail.contains(&unknown))
-        {
-            return self.client.older_than("0.6", feature, &error);
-        }
-        error
     }
 
     async fn change_jobs(

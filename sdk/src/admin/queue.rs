@@ -25,7 +25,7 @@ pub struct QueueDetails {
     /// Its settings, positions and other numbers.
     #[serde(flatten)]
     pub queue: QueueResponse,
-    /// The topic to which [`enqueue`](crate::Queue::enqueue) adds jobs, if there is one; absent below feature level 15.
+    /// The topic to which [`enqueue`](crate::Queue::enqueue) adds jobs, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_topic: Option<String>,
     /// Whether deliveries are [paused](Admin::pause_queue).
@@ -40,12 +40,10 @@ pub struct QueueDetails {
     /// Dead messages that are no longer kept, since the creation of the queue.
     #[serde(default)]
     pub forgotten: u64,
-    /// The number of messages in each state; absent from version 0.4. See [`message_counts`](Self::message_counts).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub counts: Option<MessageCounts>,
-    /// `paused`, `running`, `no_workers` or `unknown`; absent from version 0.4.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub status: Option<String>,
+    /// The number of messages in each state.
+    pub counts: MessageCounts,
+    /// `paused`, `running`, `no_workers` or `unknown`.
+    pub status: String,
     /// Cancelled and purged messages, since the creation of the queue.
     #[serde(default)]
     pub cancelled: u64,
@@ -102,18 +100,6 @@ pub struct PutQueue {
 }
 
 impl QueueDetails {
-    /// Returns [`counts`](Self::counts), or for a server of version 0.4 the same without dead letters.
-    pub fn message_counts(&self) -> MessageCounts {
-        let QueueResponse { backlog, waiting, leased, dead, .. } = self.queue;
-        let scheduled = self.scheduled;
-        self.counts.unwrap_or(MessageCounts {
-            waiting: backlog + waiting,
-            scheduled,
-            leased,
-            dead: dead + self.kept,
-        })
-    }
-
     /// Returns [`oldest_age_ms`](QueueResponse::oldest_age_ms) as a duration.
     pub fn oldest_age(&self) -> Option<Duration> {
         self.queue.oldest_age_ms.map(Duration::from_millis)
@@ -173,15 +159,6 @@ impl Admin {
         self.send(&queue_request(Method::PUT, queue, query)?.json(&document)?, true).await?.json()
     }
 
-    /// Returns a part of [`queue_details`](Self::queue_details).
-    ///
-    /// # Errors
-    /// `queue_not_found`; any other [`RequestError`].
-    #[deprecated(note = "use `queue_details`")]
-    pub async fn describe_queue(&self, queue: &str) -> Result<QueueResponse, RequestError> {
-        Ok(self.queue_details(queue).await?.queue)
-    }
-
     /// Describes a queue, with its numbers of messages and its position in each partition.
     ///
     /// # Errors
@@ -204,15 +181,6 @@ impl Admin {
     /// `queue_not_found`; any other [`RequestError`].
     pub async fn resume_queue(&self, queue: &str) -> Result<QueueDetails, RequestError> {
         self.send(&queue_request(Method::POST, queue, "/resume")?, true).await?.json()
-    }
-
-    /// Returns a part of [`list_queue_details`](Self::list_queue_details).
-    ///
-    /// # Errors
-    /// Any [`RequestError`].
-    #[deprecated(note = "use `list_queue_details`")]
-    pub async fn list_queues(&self, prefix: &str) -> Result<Vec<QueueResponse>, RequestError> {
-        Ok(self.list_queue_details(prefix).await?.into_iter().map(|details| details.queue).collect())
     }
 
     /// Lists the queues whose names start with `prefix`, in order of their names, without their partitions.

@@ -57,8 +57,8 @@ pub struct MessagePage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListedMessage {
-    /// Its id; absent from version 0.4.
-    pub id: Option<MessageId>,
+    /// Its id.
+    pub id: MessageId,
     /// Names it in a redrive.
     pub position: MessagePosition,
     /// The timestamp of the record.
@@ -110,7 +110,7 @@ pub struct SkippedMessage {
     pub position: MessagePosition,
     /// Why it was skipped.
     pub reason: String,
-    /// Whether that is because its dead letter does not contain it. Always false before version 0.6 of the server.
+    /// Whether that is because its dead letter does not contain it.
     #[serde(default)]
     pub incomplete: bool,
 }
@@ -183,7 +183,7 @@ impl<'de> Deserialize<'de> for ListedMessage {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         struct Fields {
-            id: Option<MessageId>,
+            id: MessageId,
             failed_at: Option<Timestamp>,
             due_at: Option<Timestamp>,
             reason: Option<String>,

@@ -19,11 +19,9 @@ pub struct ListedTable {
     /// The table and the progress of its export.
     #[serde(flatten)]
     pub summary: TableResponse,
-    /// As in [`TableCondition::state`]; `None` from servers up to version 0.4.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<String>,
-    /// Milliseconds since the newest record of the topic was appended; `None` if it has no records, and from servers up to
-    /// version 0.5.
+    /// As in [`TableCondition::state`].
+    pub state: String,
+    /// Milliseconds since the newest record of the topic was appended; `None` if it has no records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_event_age_ms: Option<u64>,
 }
@@ -35,14 +33,12 @@ pub struct TableDescription {
     /// The columns, files and backlog.
     #[serde(flatten)]
     pub details: TableDetailsResponse,
-    /// `None` from servers up to version 0.4.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub condition: Option<TableCondition>,
-    /// Milliseconds since the newest record of the topic was appended; `None` if it has no records, and from servers up to
-    /// version 0.5.
+    /// Whether the rows can be trusted.
+    pub condition: TableCondition,
+    /// Milliseconds since the newest record of the topic was appended; `None` if it has no records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_event_age_ms: Option<u64>,
-    /// `None` without change events, if the caller may not read the topic, and from servers up to version 0.5.
+    /// `None` without change events, and if the caller may not read the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<TableSource>,
     /// The [declared](Admin::declare_table_columns) columns that no event has shown yet; empty if the caller may not read
@@ -55,7 +51,7 @@ pub struct TableDescription {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TableSource {
-    /// `postgresql`, `mysql`, `mongodb` or `other`; `None` if only version 0.5 has exported events.
+    /// `postgresql`, `mysql`, `mongodb` or `other`; `None` if no export has recorded it.
     pub connector: Option<String>,
     /// The tables that have sent events, each as `PREFIX.SCHEMA.TABLE` without quotes.
     pub tables: Vec<String>,
@@ -135,7 +131,7 @@ pub enum TableRepairStep {
     },
     /// Declares that the rows are right, and ends a repair that has begun.
     Accept,
-    /// As [`Finish`](Self::Finish), with a confirmed number of rows. Frontends of version 0.5 refuse it.
+    /// As [`Finish`](Self::Finish), with a confirmed number of rows.
     #[serde(rename = "finish")]
     FinishUpTo {
         /// Whether the source tables that have sent no snapshot are empty or dropped.
@@ -143,9 +139,9 @@ pub enum TableRepairStep {
         /// If more rows would be removed, none is.
         max_removed: u64,
     },
-    /// Brings back the rows that the last repair has removed, within `table.grace.ms`. Needs feature level 15.
+    /// Brings back the rows that the last repair has removed, within `table.grace.ms`.
     Undo,
-    /// Removes the [declarations](Admin::declare_table_columns) that no event has followed. Needs feature level 16.
+    /// Removes the [declarations](Admin::declare_table_columns) that no event has followed.
     Withdraw,
 }
 
@@ -307,7 +303,7 @@ impl Admin {
 
     /// Declares up to 100 new columns of a table with `table.mode=cdc`, before the migration of its source runs. The
     /// first event with such a column then leaves the table complete, and a rename copies nothing. Columns have the names of
-    /// the source. A repetition changes nothing. Needs feature level 16.
+    /// the source. A repetition changes nothing.
     ///
     /// # Errors
     /// `topic_not_found`, `table_not_found`; `conflict` if the last event already has a new column, or lacks a renamed
@@ -322,8 +318,8 @@ impl Admin {
     }
 
     /// Gives older rows their values in up to 100 new columns of a table with `table.mode=cdc`, and ends the doubts about
-    /// them. New records wait for the rewrite, which workers continue if it is still [running](TableRepair::running). Needs
-    /// feature level 15. Not repeated if the outcome is unknown.
+    /// them. New records wait for the rewrite, which workers continue if it is still [running](TableRepair::running).
+    /// Not repeated if the outcome is unknown.
     ///
     /// # Errors
     /// `topic_not_found`, `table_not_found`; `conflict` if a column is not uncertain, cannot hold its values, or forbids

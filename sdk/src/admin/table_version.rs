@@ -41,7 +41,7 @@ struct VersionPage {
     next_after: Option<TopicName>,
 }
 
-/// The metadata files of tables. These calls cause no export, and need frontends of version 0.6.
+/// The metadata files of tables. These calls cause no export.
 impl Admin {
     /// Lists the last exports of the tables whose topics start with `prefix`.
     ///

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use carnax_core::access::{Grant, TokenId};
-use carnax_core::http::{AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, TokensResponse};
-use carnax_core::metadata::TokenDescription;
+use carnax_core::http::{
+    AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, TokenDescription, TokensResponse,
+};
 use carnax_core::quota::Quotas;
 use http::Method;
 

@@ -103,15 +103,6 @@ impl Admin {
         Ok(response.json::<DeletedTopicResponse>()?.topic_id)
     }
 
-    /// Returns a part of [`topic_details`](Self::topic_details).
-    ///
-    /// # Errors
-    /// `topic_not_found`; any other [`RequestError`].
-    #[deprecated(note = "use `topic_details`")]
-    pub async fn describe_topic(&self, topic: &str) -> Result<TopicResponse, RequestError> {
-        self.send(&topic_request(Method::GET, topic, "")?, true).await?.json()
-    }
-
     /// Describes a topic, with the offsets and the ends of its partitions. The offsets from the high watermark
     /// to the end wait for an [open transaction](Self::open_transactions).
     ///

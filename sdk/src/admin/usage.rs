@@ -1,7 +1,6 @@
 //! Usage and cost.
 
-use carnax_core::http::UsageResponse;
-use carnax_core::metadata::UsageMonth;
+use carnax_core::http::{UsageMonth, UsageResponse};
 use carnax_core::topic::TopicName;
 use http::Method;
 use serde::{Deserialize, Serialize};
@@ -46,7 +45,7 @@ impl Admin {
     /// Returns what small appends have cost in a month, which [`usage`](Self::usage) does not include.
     ///
     /// # Errors
-    /// `feature_level_too_low` below level 16, `route_not_found` from frontends up to version 0.6; any other [`RequestError`].
+    /// Any [`RequestError`].
     pub async fn small_appends(&self, month: UsageMonth) -> Result<SmallAppends, RequestError> {
         let path = format!("/v1/usage/small-appends?month={}", name_of(month));
         self.send(&ApiRequest::new(Method::GET, path), true).await?.json()

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use carnax_core::http::{PutQueueWakeupRequest, QueueWakeupResponse, QueueWakeupsResponse};
-use carnax_core::metadata::WakeupDescription;
+use carnax_core::http::{
+    PutQueueWakeupRequest, QueueWakeupResponse, QueueWakeupsResponse, WakeupDescription,
+};
 use carnax_core::name::{GroupName, WakeupName};
 use http::Method;
 
@@ -55,15 +56,6 @@ impl Admin {
         for_queue: &str,
     ) -> Result<QueueWakeupResponse, RequestError> {
         self.send(&put_request(topic, wakeup, queue, window, Some(parse(for_queue)?))?, true).await?.json()
-    }
-
-    /// Returns a part of [`wakeup_details`](Self::wakeup_details).
-    ///
-    /// # Errors
-    /// `topic_not_found`; any other [`RequestError`].
-    #[deprecated(note = "use `wakeup_details`")]
-    pub async fn wakeups(&self, topic: &str) -> Result<Vec<WakeupDescription>, RequestError> {
-        Ok(self.wakeup_details(topic).await?.into_iter().map(|details| details.wakeup).collect())
     }
 
     /// Lists the wake-ups of a topic in order of their names, with the records that their queues have not been notified

@@ -91,18 +91,7 @@ impl AtomicAppend {
             Idempotency::Key(key) => send(key.clone()).await,
             Idempotency::RandomKey | Idempotency::GroupOffsets => with_new_key(&self.client, send).await,
         };
-        settlement.end(result).map(Some).map_err(|error| match error.problem() {
-            Some(problem) if problem.detail.contains("unknown field `once_until") => {
-                self.client.older_than("0.7", "a once key that ends when its job starts", &error)
-            }
-            Some(problem) if problem.detail.contains("unknown field `once") => {
-                self.client.too_old("once", &error)
-            }
-            Some(problem) if problem.detail.contains("invalid once_ms 0:") => {
-                self.client.older_than("0.6", "a once key that ends with its job", &error)
-            }
-            _ => error,
-        })
+        settlement.end(result).map(Some)
     }
 
     /// Sends records of one topic, and fails with `stale_routing` instead of moving them to other partitions.
@@ -112,12 +101,6 @@ impl AtomicAppend {
         route: Route,
     ) -> Result<(), RequestError> {
         let now = self.start_delays();
-        if self.records.iter().any(|entry| entry.record.is_scheduled()) {
-            self.client
-                .check_scheduling(topic)
-                .await
-                .map_err(|error| error.with_side_effects(SideEffects::None))?;
-        }
         let (append, routes) = (&self, &[(topic.clone(), route)].into());
         let send = |key| async move {
             let mut operation = append.client.operation(true);
@@ -169,10 +152,7 @@ impl AtomicAppend {
 
     async fn routes(&self) -> Result<BTreeMap<TopicName, Route>, RequestError> {
         let mut routes = BTreeMap::new();
-        for TopicRecord { topic, record } in &self.records {
-            if record.is_scheduled() {
-                self.client.check_scheduling(topic).await?;
-            }
+        for TopicRecord { topic, .. } in &self.records {
             if !routes.contains_key(topic) {
                 routes.insert(topic.clone(), Box::pin(self.client.route(topic)).await?);
             }

@@ -4,9 +4,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use carnax_core::http::JoinGroupRequest;
+use carnax_core::http::{Assignor, JoinGroupRequest};
 use carnax_core::limits;
-use carnax_core::metadata::Assignor;
 use carnax_core::name::{GroupName, MemberId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -123,7 +122,7 @@ impl GroupBuilder {
     /// Sets the member id (default: a new random one for each consumer). With a fixed id, a restarted process replaces
     /// its predecessor at once instead of after the session timeout, and late requests of the predecessor are rejected.
     /// If two running processes have the same id, the later one replaces the earlier one, whose polls then fail with
-    /// [`GroupError::Join`](crate::GroupError::Join). The earlier process should stop.
+    /// [`GroupError::Join`](crate::group::GroupError::Join). The earlier process should stop.
     #[must_use]
     pub fn member(mut self, member: impl Into<String>) -> Self {
         self.member = Some(member.into());

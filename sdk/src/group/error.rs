@@ -18,7 +18,7 @@ pub enum GroupError {
     /// A partition cannot be read. Its position is unchanged until it is resumed, sought or assigned again.
     #[error(transparent)]
     Consume(#[from] ConsumeError),
-    /// A partition has no committed offset, and no [`offset_reset`](crate::GroupBuilder::offset_reset) is configured.
+    /// A partition has no committed offset, and no [`offset_reset`](crate::group::GroupBuilder::offset_reset) is configured.
     /// It is not read until [`seek`](crate::GroupConsumer::seek) is called.
     #[error("no committed offset for {partition}, and no offset reset configured")]
     NoOffset {

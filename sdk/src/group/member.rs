@@ -99,6 +99,5 @@ fn operation(timeout: Duration) -> Operation {
         attempt_timeout: timeout,
         repeat_unknown: true,
         handled_by_caller: None,
-        is_single_attempt: false,
     }
 }

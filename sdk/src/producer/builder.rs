@@ -187,7 +187,7 @@ impl ProducerBuilder {
     /// Stops the producer at the first failure, so that the stored records are exactly those before the failed one, in
     /// the order of `send` over all partitions (default: later records are still sent).
     ///
-    /// All later deliveries fail with the same error. If [`side_effects`](crate::ProduceError::side_effects) are
+    /// All later deliveries fail with the same error. If [`side_effects`](crate::producer::ProduceError::side_effects) are
     /// possible, these records may be stored. Without idempotence, only one request is in flight.
     #[must_use]
     pub fn stop_at_failure(mut self, stop: bool) -> Self {

@@ -61,7 +61,6 @@ impl RaiseEpoch {
             attempt_timeout: self.timeout,
             repeat_unknown: true,
             handled_by_caller: None,
-            is_single_attempt: false,
         };
         let request = raise_epoch_request(&self.producer, Some(self.current))?;
         self.client.execute(&request, operation).await?.json()

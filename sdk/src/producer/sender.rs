@@ -154,7 +154,6 @@ impl Sender {
             // With a sequence, a repeated request is not stored twice.
             repeat_unknown: self.shared.producer.is_some() || settings.retry_unknown_outcomes,
             handled_by_caller: Some(ErrorCode::StaleRouting),
-            is_single_attempt: false,
         };
         let client = self.shared.client.clone();
         let api_request = request.api.clone();

@@ -73,10 +73,6 @@ impl Shared {
     pub(super) async fn accept(&self, mut record: Record) -> Result<Delivery, ProduceError> {
         record.start_delay(|| self.client.wall_time());
         self.check_size(&record).await?;
-        if record.is_scheduled() {
-            let checked = self.client.check_scheduling(&self.topic).await;
-            checked.map_err(|error| ProduceError::Request(error.into()).without_side_effects())?;
-        }
         let memory_bytes = self.memory_bytes(&record)?;
         self.reserve_memory(memory_bytes).await?;
         let accepted = AcceptedRecord {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use carnax_core::error_code::ErrorCode;
 use http::Method;
 use serde_json::json;
 
@@ -57,8 +56,7 @@ impl Queue {
     ///
     /// # Errors
     /// `queue_not_found`; `invalid_value` for an unknown setting or an invalid value; `conflict` if the change would
-    /// [discard dead jobs](AlterQueue::discard_dead); `feature_level_too_low` before version 0.7 of the cluster; `Invalid`
-    /// without a change; any other [`RequestError`].
+    /// [discard dead jobs](AlterQueue::discard_dead); `Invalid` without a change; any other [`RequestError`].
     pub async fn alter(&self, change: &AlterQueue) -> Result<QueueDetails, RequestError> {
         if change.config.is_empty() {
             return Err(RequestError::invalid("no settings to change"));
@@ -67,11 +65,6 @@ impl Queue {
         let query = if change.discard_dead { DISCARD_DEAD } else { "" };
         let request =
             queue_request(Method::PATCH, &self.name, query)?.json(&json!({ "config": change.config }))?;
-        match self.client.execute(&request, self.client.operation(true)).await {
-            Err(error) if error.is(ErrorCode::RouteNotFound) || error.is(ErrorCode::MethodNotAllowed) => {
-                Err(self.client.older_than("0.7", "`alter`", &error))
-            }
-            response => response?.json(),
-        }
+        self.client.execute(&request, self.client.operation(true)).await?.json()
     }
 }

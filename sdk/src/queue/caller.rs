@@ -8,7 +8,6 @@ use bytes::Bytes;
 use carnax_core::http::ReceivedMessage;
 use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
-use carnax_core::metadata::QueueOrder;
 use carnax_core::topic::TopicName;
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
@@ -32,11 +31,18 @@ pub(super) struct Invocation {
     pub(super) ample: Duration,
 }
 
+/// The jobs that wait for each other, from the setting `order` of the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    Partition,
+    Key,
+}
+
 pub(super) struct Caller {
     pub(super) handler: Arc<Handler>,
     pub(super) time_limit: Duration,
     pub(super) invocation: Option<Invocation>,
-    pub(super) order: Option<QueueOrder>,
+    pub(super) order: Option<Order>,
     /// A handler holds the lock of its key or partition. One that blocks its thread outlasts its cancellation, and the cluster
     /// then delivers the next job.
     pub(super) locks: BTreeMap<(TopicName, PartitionIndex, Option<Bytes>), Weak<Mutex<()>>>,
@@ -74,7 +80,7 @@ impl Caller {
     }
 
     fn lock_of(&mut self, message: &ReceivedMessage) -> Option<Arc<Mutex<()>>> {
-        let key = if self.order? == QueueOrder::Key { Some(message.key.clone()?) } else { None };
+        let key = if self.order? == Order::Key { Some(message.key.clone()?) } else { None };
         if self.locks.len() >= LOCKS_MAX {
             self.locks.retain(|_, lock| lock.strong_count() > 0);
         }

@@ -1,22 +1,15 @@
 //! Declares a queue.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::http::{ConfigValue, PutQueueRequest};
-use carnax_core::time::jitter;
-use carnax_core::topic::TopicName;
+use carnax_core::http::PutQueueRequest;
 use http::Method;
 
 use super::requests::Queue;
 use crate::admin::queue::{PutQueue, QueueDetails, queue_request};
 use crate::declaration::warn_of_differences;
 use crate::error::RequestError;
-
-const WRITES_MAX: u32 = 10;
-/// Time for the write of another instance that has read the queue before this one wrote it. Half of it is random.
-const CHECK_DELAY: Duration = Duration::from_millis(500);
 
 impl Queue {
     /// Creates the queue, or adds the topics that it lacks. Every instance of a program can call this at its start.
@@ -25,8 +18,7 @@ impl Queue {
     /// warning. A queue that has all topics is only read, unless its dead letters have stopped with the token that
     /// configured them.
     ///
-    /// Before version 0.5 of the cluster, adding a topic is not atomic: a setting that another client changes at the same
-    /// time can be lost. If the future is dropped, the change may still be made.
+    /// If the future is dropped, the change may still be made.
     ///
     /// ```no_run
     /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
@@ -39,8 +31,7 @@ impl Queue {
     /// ```
     ///
     /// # Errors
-    /// `Invalid` without topics; `invalid_value` for an unknown setting; `conflict` if other clients keep removing the
-    /// topics; those of [`put_queue`](crate::Admin::put_queue).
+    /// `Invalid` without topics; `invalid_value` for an unknown setting; those of [`put_queue`](crate::Admin::put_queue).
     pub async fn declare(&self, settings: &PutQueue) -> Result<(), RequestError> {
         let declared = settings.document()?;
         if declared.topics.is_empty() {
@@ -53,17 +44,16 @@ impl Queue {
         }
 
         let is_stopped = existing.as_ref().is_some_and(|details| details.dead_letters_stopped.is_some());
-        let has_topics = missing_change(existing, &declared).is_none();
+        let has_topics = existing
+            .is_some_and(|details| declared.topics.iter().all(|topic| details.queue.topics.contains(topic)));
         if has_topics && !is_stopped {
             return Ok(());
         }
         let request = queue_request(Method::POST, &self.name, "/declare")?.json(&declared)?;
         match self.client.execute(&request, self.client.operation(true)).await {
-            Err(error) if error.is(ErrorCode::RouteNotFound) || error.is(ErrorCode::FeatureLevelTooLow) => {}
-            Err(error) if has_topics && error.is(ErrorCode::Forbidden) => return Ok(()),
-            result => return result.map(drop),
+            Err(error) if has_topics && error.is(ErrorCode::Forbidden) => Ok(()),
+            result => result.map(drop),
         }
-        self.declare_by_replacing(&declared).await
     }
 
     /// Creates the queue with a topic of the same name, unless it exists. The configuration applies only to a new queue.
@@ -122,46 +112,10 @@ impl Queue {
         Ok(())
     }
 
-    /// Before version 0.5, the API can only replace a whole queue. So this reads it, writes it with the missing topics, and
-    /// checks the result.
-    async fn declare_by_replacing(&self, declared: &PutQueueRequest) -> Result<(), RequestError> {
-        let mut writes = 0;
-        let mut failure = None;
-        while let Some(document) = missing_change(self.find_queue().await?, declared) {
-            if writes == WRITES_MAX {
-                let detail =
-                    format!("queue replaced by another client during {WRITES_MAX} attempts to add topics");
-                return Err(
-                    failure.unwrap_or_else(|| self.client.refusal(ErrorCode::Conflict, &detail, |_| ()))
-                );
-            }
-            writes += 1;
-            let request = queue_request(Method::PUT, &self.name, "")?.json(&document)?;
-            // A retry needs a new read: the same body could undo what others have changed meanwhile.
-            failure = match self.client.execute_once(&request).await {
-                Err(error) if !error.retryable() => return Err(error),
-                result => result.err(),
-            };
-            tokio::time::sleep(jitter(CHECK_DELAY * writes, self.client.random())).await;
-        }
-        Ok(())
-    }
-
     async fn find_queue(&self) -> Result<Option<QueueDetails>, RequestError> {
         match self.client.admin().queue_details(&self.name).await {
             Err(error) if error.is(ErrorCode::QueueNotFound) => Ok(None),
             details => details.map(Some),
         }
     }
-}
-
-/// The document to write, unless the queue has all declared topics.
-fn missing_change(existing: Option<QueueDetails>, declared: &PutQueueRequest) -> Option<PutQueueRequest> {
-    let Some(QueueDetails { queue: existing, .. }) = existing else { return Some(declared.clone()) };
-    let topics: BTreeSet<&TopicName> = existing.topics.iter().chain(&declared.topics).collect();
-    (topics.len() > existing.topics.len()).then(|| PutQueueRequest {
-        topics: topics.into_iter().cloned().collect(),
-        start: declared.start.clone(),
-        config: existing.config.into_iter().map(|(name, value)| (name, ConfigValue(value))).collect(),
-    })
 }

@@ -116,23 +116,21 @@ impl Queue {
     }
 
     async fn default_topic(&self) -> Result<String, RequestError> {
-        let (former, is_current) = self.client.queue_topics().get(&self.name).unwrap_or_default();
-        if is_current {
-            return Ok(former);
+        if let Some(topic) = self.client.queue_topics().get(&self.name) {
+            return Ok(topic);
         }
+
         let QueueDetails { queue, default_topic, .. } = self.client.admin().queue_details(&self.name).await?;
-        // Below feature level 15, a cluster names no default, and does not check the queue of an append.
-        let topics = || queue.topics.iter().map(|topic| topic.as_str());
-        let named = |name: &str| topics().find(|topic| *topic == name || queue.topics.len() == 1);
-        let Some(topic) = default_topic.as_deref().or_else(|| named(&self.name)).or_else(|| named(&former))
-        else {
-            let (name, count) = (&self.name, queue.topics.len());
+        let Some(topic) = default_topic else {
             return Err(RequestError::invalid(format!(
-                "queue {name} has {count} topics: choose one with `topic`"
+                "queue {} has {} topics: choose one with `topic`",
+                self.name,
+                queue.topics.len()
             )));
         };
-        self.client.queue_topics().insert(&self.name, topic, default_topic.is_some());
-        Ok(topic.to_owned())
+
+        self.client.queue_topics().insert(&self.name, &topic);
+        Ok(topic)
     }
 }
 

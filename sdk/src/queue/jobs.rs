@@ -5,7 +5,7 @@
 use std::fmt::Display;
 use std::time::SystemTime;
 
-use carnax_core::error_code::{ErrorCode, SideEffects};
+use carnax_core::error_code::SideEffects;
 use carnax_core::time::Timestamp;
 
 use super::requests::Queue;
@@ -22,11 +22,10 @@ impl Queue {
     /// Returns the state of a job, and its record while that exists.
     ///
     /// # Errors
-    /// The reasons `foreign_message` and `unknown_message` if the queue has no such job; `feature_level_too_low` before version
-    /// 0.5 of the cluster; any other [`RequestError`].
+    /// The reasons `foreign_message` and `unknown_message` if the queue has no such job; any other [`RequestError`].
     pub async fn job(&self, id: impl Display) -> Result<JobDetails, RequestError> {
         let id = id.to_string();
-        self.needs("job ids", self.client.admin().job(&self.name, &id).await)
+        self.client.admin().job(&self.name, &id).await
     }
 
     /// Returns the job that holds a [once key](super::Enqueue::once) in a topic of the queue, or none if the key is free.
@@ -67,7 +66,7 @@ impl Queue {
     ) -> Result<Vec<bool>, RequestError> {
         let (ids, mut results) = (texts(ids), Vec::new());
         for ids in borrowed(&ids).chunks(REQUEST_IDS_MAX) {
-            match self.needs("job ids", self.client.admin().cancel_jobs(&self.name, ids).await) {
+            match self.client.admin().cancel_jobs(&self.name, ids).await {
                 Ok(changes) => {
                     results.extend(changes.iter().map(|change| change.state == JobState::Cancelled))
                 }
@@ -100,7 +99,7 @@ impl Queue {
     /// Those of [`job`](Self::job).
     pub async fn discard(&self, id: impl Display) -> Result<bool, RequestError> {
         let id = id.to_string();
-        let changes = self.needs("job ids", self.client.admin().discard_jobs(&self.name, &[&id]).await)?;
+        let changes = self.client.admin().discard_jobs(&self.name, &[&id]).await?;
         Ok(changes.iter().any(|change| change.state == JobState::Discarded))
     }
 
@@ -130,24 +129,15 @@ impl Queue {
     }
 
     fn cleared(&self, action: &str, result: Result<QueueDetails, RequestError>) -> Result<(), RequestError> {
-        if let Some(warning) = self.needs(action, result)?.warning {
+        if let Some(warning) = result?.warning {
             tracing::warn!("{action} of queue {}: {warning}", self.name);
         }
         Ok(())
     }
 
     async fn move_to(&self, id: String, time: Option<Timestamp>) -> Result<bool, RequestError> {
-        let changes =
-            self.needs("job ids", self.client.admin().reschedule_jobs(&self.name, &[&id], time).await)?;
+        let changes = self.client.admin().reschedule_jobs(&self.name, &[&id], time).await?;
         Ok(changes.iter().any(|change| matches!(change.state, JobState::Scheduled | JobState::Waiting)))
-    }
-
-    /// Names the feature if the server does not have its route.
-    fn needs<T>(&self, feature: &str, result: Result<T, RequestError>) -> Result<T, RequestError> {
-        match result {
-            Err(error) if error.is(ErrorCode::RouteNotFound) => Err(self.client.too_old(feature, &error)),
-            result => result,
-        }
     }
 }
 

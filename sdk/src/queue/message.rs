@@ -31,7 +31,7 @@ pub trait MessageExt {
 }
 
 impl MessageExt for ReceivedMessage {
-    // The released struct cannot gain the field `id`, but each receipt begins with a version and the topic id.
+    // Programs construct this struct, so it cannot gain the field `id`. Each receipt begins with a version and the topic id.
     fn id(&self) -> Option<MessageId> {
         if self.receipt == TEST_RECEIPT {
             return Some(message_id([0; 16], self.partition, self.offset));

@@ -1,4 +1,4 @@
-//! The body of a settlement. Fields that version 0.3 does not know are sent only if they are used.
+//! The body of a settlement.
 
 use serde::Serialize;
 
@@ -77,20 +77,6 @@ impl Settlement {
         });
         let returned = self.release.iter().chain(&self.postpone).map(|entry| &entry.receipt);
         self.ack.iter().chain(returned).chain(rejected)
-    }
-
-    /// Changes it to the nearest settlement that a server of version 0.3 accepts.
-    pub(super) fn reduce_to_version_0_3(&mut self) {
-        self.release.append(&mut self.postpone);
-        for entry in &mut self.release {
-            entry.delay_ms = entry.delay_ms.or(entry.default_delay_ms.take());
-            entry.error.clear();
-        }
-        for rejection in &mut self.reject {
-            if let Rejection::WithError(entry) = rejection {
-                *rejection = Rejection::Receipt(entry.receipt.clone());
-            }
-        }
     }
 }
 

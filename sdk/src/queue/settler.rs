@@ -1,17 +1,12 @@
-//! Sends the settlement of a worker in a form that the cluster and its gateway accept.
+//! Sends the settlement of a worker in parts that the cluster and its gateway accept.
 
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ReceiptResult, SettleResult};
 use carnax_core::limits;
 
 use super::requests::Settle;
 use crate::error::RequestError;
-
-/// The errors of a server that is too old for a settlement.
-const REFUSALS: [ErrorCode; 4] =
-    [ErrorCode::TooLarge, ErrorCode::Malformed, ErrorCode::InvalidValue, ErrorCode::FeatureLevelTooLow];
 
 /// Divides a settlement that is too large. After an error or a drop, some parts may have been applied, and can be repeated.
 pub(super) async fn send(settle: Settle, timeout: Duration) -> Result<Vec<ReceiptResult>, RequestError> {
@@ -21,21 +16,11 @@ pub(super) async fn send(settle: Settle, timeout: Duration) -> Result<Vec<Receip
             parts.extend(request.halves());
             continue;
         }
-        let mut part = Settle { queue: queue.clone(), request };
+        let part = Settle { queue: queue.clone(), request };
         let response = match part.send_with_attempt_timeout(timeout).await {
             Err(error) if error.is_too_large() && part.request.len() > 1 => {
                 parts.extend(part.request.halves());
                 continue;
-            }
-            Err(error) if error.is_too_large() || REFUSALS.iter().any(|code| error.is(*code)) => {
-                if !part.request.postpone.is_empty() {
-                    tracing::warn!(
-                        queue = queue.name.as_str(),
-                        "the cluster cannot postpone messages before its upgrade, so their deliveries count"
-                    );
-                }
-                part.request.reduce_to_version_0_3();
-                part.send_with_attempt_timeout(timeout).await?
             }
             result => result?,
         };

@@ -22,7 +22,6 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ReceiptResult, ReceivedMessage};
 use carnax_core::limits;
-use carnax_core::metadata::{QueueConfig, QueueOrder};
 use carnax_core::time::Backoff;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
@@ -30,7 +29,7 @@ use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::caller::{Caller, Handler, Invocation};
+use super::caller::{Caller, Handler, Invocation, Order};
 use super::options::{Settings, WorkOptions};
 use super::outcome::{DELAY_MAX, HandlerResult, Outcome};
 use super::requests::{Queue, Settle};
@@ -93,7 +92,7 @@ impl Queue {
     /// |---|---|
     /// | returns `Ok(())` | is acknowledged |
     /// | returns `Ok` with an [`Outcome`] | is acknowledged, released, postponed or rejected |
-    /// | returns the error [`Reject`](crate::Reject) | is dead, with this reason |
+    /// | returns the error [`Reject`](crate::queue::Reject) | is dead, with this reason |
     /// | returns another error, or panics | is released with the error, its causes and a [growing delay](WorkOptions::retry), and a warning is logged |
     /// | still runs | keeps its lease |
     /// | still runs when its job is [cancelled](Self::cancel) | is not delivered again. The handler is cancelled at the next renewal |
@@ -104,7 +103,7 @@ impl Queue {
     /// the queue are read once, at the start.
     ///
     /// A message can be handled more than once, and at the same time if its worker cannot reach the cluster for a whole
-    /// lease. Results that the handler stores with [`AtomicAppend::ack`](crate::AtomicAppend::ack) exist exactly once.
+    /// lease. Results that the handler stores with [`AtomicAppend::ack`](crate::append::AtomicAppend::ack) exist exactly once.
     ///
     /// A worker that is stopped waits for its handlers, up to its [timeout](WorkOptions::stop_timeout), and settles their
     /// messages. If the future is dropped instead, the handlers are cancelled, and their messages are delivered again when
@@ -172,19 +171,21 @@ impl Queue {
             () = &mut interrupt => return Ok(false),
             config = Box::pin(self.config()) => config?,
         };
-        let lease_ms = config.get(QueueConfig::LEASE_MS).and_then(|millis| millis.parse().ok());
+        let lease_ms = config.get("lease.ms").and_then(|millis| millis.parse().ok());
         let lease_ms: u32 = lease_ms.unwrap_or(limits::QUEUE_LEASE_MS_DEFAULT);
-        let deliveries_max = config.get(QueueConfig::DELIVERIES_MAX).and_then(|count| count.parse().ok());
-        let is_configured =
-            |order: &QueueOrder| config.get(QueueConfig::ORDER).is_some_and(|name| name == order.as_str());
-        let order = [QueueOrder::Partition, QueueOrder::Key].into_iter().find(is_configured);
+        let deliveries_max = config.get("deliveries.max").and_then(|count| count.parse().ok());
+        let order = match config.get("order").map(String::as_str) {
+            Some("partition") => Some(Order::Partition),
+            Some("key") => Some(Order::Key),
+            _ => None,
+        };
         let time_limit = time_limit.unwrap_or(Duration::MAX);
         let worker = Worker {
             queue: self.clone(),
             caller: Caller { handler, time_limit, invocation, order, locks: BTreeMap::new() },
             concurrency,
             // A larger lease would contain messages that must wait for its first one.
-            receive_max: if order == Some(QueueOrder::Partition) { 1 } else { concurrency },
+            receive_max: if order == Some(Order::Partition) { 1 } else { concurrency },
             final_retry: deliveries_max.unwrap_or(limits::QUEUE_DELIVERIES_DEFAULT).max(2),
             lease: lease.unwrap_or(Duration::from_millis(lease_ms.into()).max(LEASE_MIN)),
             backoff: retry

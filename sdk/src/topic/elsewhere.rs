@@ -8,13 +8,11 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::{MOVED_TO_HEADER, moved_to};
-use http::Method;
 use serde::Deserialize;
 
 use super::scan::Scanner;
 use crate::consumer::ConsumedRecord;
-use crate::error::RequestError;
-use crate::transport::ApiRequest;
+use crate::error::{RequestError, blame_older_server};
 
 /// For each other partition, an offset before which the key has no value.
 pub(super) type Searched = BTreeMap<PartitionIndex, Offset>;
@@ -27,7 +25,6 @@ pub(super) struct Known(BTreeMap<PartitionIndex, Offset>);
 struct Place {
     partition: PartitionIndex,
     high_watermark: Offset,
-    /// Absent below feature level 16.
     other_partitions: Option<Vec<OtherPartition>>,
     newest_from: Option<Offset>,
 }
@@ -40,17 +37,6 @@ struct OtherPartition {
     until: Offset,
 }
 
-#[derive(Deserialize)]
-struct Ends {
-    offsets: Vec<End>,
-}
-
-#[derive(Deserialize)]
-struct End {
-    partition: PartitionIndex,
-    offset: Offset,
-}
-
 impl Scanner {
     /// Fails if another partition has a value of the key or deletes it, unless the record at `last` is known to be newer.
     pub(super) async fn search_elsewhere(
@@ -58,19 +44,13 @@ impl Scanner {
         last: Option<Offset>,
         searched: &mut Searched,
     ) -> Result<Known, RequestError> {
-        let place = self.locate().await?;
-        let listed = place.other_partitions.iter().flatten();
-        let mut known = Known(listed.map(|other| (other.partition, other.until)).collect());
+        let (place, others) = self.locate().await?;
+        let known = Known(others.iter().map(|other| (other.partition, other.until)).collect());
         if place.newest_from.is_some() && last >= place.newest_from {
             return Ok(known);
         }
 
-        let others = match place.other_partitions {
-            Some(others) => others,
-            None => self.all_other_partitions().await?,
-        };
         for OtherPartition { partition, from, until } in others {
-            known.0.insert(partition, until);
             let from = searched.get(&partition).map_or(from, |searched| from.max(*searched));
             if from >= until {
                 continue;
@@ -89,7 +69,7 @@ impl Scanner {
 
     /// After an append, fails if the key has got a record in another partition since a search.
     pub(super) async fn search_added(&self, known: &Known) -> Result<(), RequestError> {
-        let others = self.locate().await?.other_partitions.unwrap_or_default();
+        let (_, others) = self.locate().await?;
         for OtherPartition { partition, from, until } in others {
             let from = known.0.get(&partition).map_or(from, |known| from.max(*known));
             let other = Self { partition, ..self.clone() };
@@ -103,14 +83,19 @@ impl Scanner {
         Ok(())
     }
 
-    async fn locate(&self) -> Result<Place, RequestError> {
+    async fn locate(&self) -> Result<(Place, Vec<OtherPartition>), RequestError> {
         let request = self.request("at=latest");
-        let place: Place =
+        let mut place: Place =
             Box::pin(self.client.execute(&request, self.client.operation(true))).await?.json()?;
         if place.partition != self.partition {
             return Err(self.moved(self.partition, place.partition));
         }
-        Ok(place)
+
+        let Some(others) = place.other_partitions.take() else {
+            let detail = "the response lacks other_partitions";
+            return Err(self.client.refusal(ErrorCode::FeatureLevelTooLow, detail, blame_older_server));
+        };
+        Ok((place, others))
     }
 
     /// Whether the newest record in the key's own partition is a value that is not known to be newer than a tombstone elsewhere.
@@ -145,19 +130,5 @@ impl Scanner {
             document.facts.topic = Some(self.topic.to_string());
             document.facts.partition = Some(partition);
         })
-    }
-
-    async fn all_other_partitions(&self) -> Result<Vec<OtherPartition>, RequestError> {
-        let request = ApiRequest::new(Method::GET, format!("/v1/topics/{}/offsets?at=latest", self.topic));
-        let ends: Ends =
-            Box::pin(self.client.execute(&request, self.client.operation(true))).await?.json()?;
-
-        let others = ends.offsets.into_iter().filter(|end| end.partition != self.partition);
-        let whole = others.map(|end| OtherPartition {
-            partition: end.partition,
-            from: Offset::ZERO,
-            until: end.offset,
-        });
-        Ok(whole.collect())
     }
 }

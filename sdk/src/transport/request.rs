@@ -14,7 +14,7 @@ use carnax_core::problem::{Facts, Problem, ProblemDocument};
 use http::header::{ACCEPT, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
-use crate::error::{RequestError, is_proxy_failure};
+use crate::error::{RequestError, blame_older_server, is_proxy_failure};
 
 const DOCUMENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Characters of an unexpected response that an error quotes.
@@ -169,6 +169,9 @@ impl ApiResponse {
         let retry_after_seconds: Option<u64> =
             header.or(document.facts.retry_after_seconds).map(|seconds: u64| seconds.min(u32::MAX.into()));
         document.status = self.status.as_u16();
+        if is_unknown_call(&document) {
+            blame_older_server(&mut document);
+        }
         RequestError::Refused {
             document: Box::new(document),
             retry_after: retry_after_seconds.map(Duration::from_secs),
@@ -188,6 +191,7 @@ impl RegistryError {
     fn into_document(self, status: StatusCode) -> ProblemDocument {
         let is_failure = status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED;
         ProblemDocument {
+            reason: None,
             problem_type: "about:blank".to_owned(),
             title: status.canonical_reason().unwrap_or_default().to_lowercase(),
             status: status.as_u16(),
@@ -230,4 +234,11 @@ pub(crate) fn percent_encoded(text: &str) -> String {
         }
     }
     encoded
+}
+
+/// `route_not_found` is also the code for an unknown mirror or erasure, so the text decides.
+fn is_unknown_call(document: &ProblemDocument) -> bool {
+    let is_unknown_path =
+        document.code == ErrorCode::RouteNotFound.as_str() && document.detail.starts_with("no route");
+    is_unknown_path || document.code == ErrorCode::MethodNotAllowed.as_str()
 }

@@ -115,15 +115,6 @@ impl Signer {
         Ok(Some(reason))
     }
 
-    /// Stops signing after a 401, unless it is required. A function URL without IAM passes the signature on, and
-    /// frontends before version 0.5 take it for an invalid token.
-    pub(super) fn suspend(&self) -> bool {
-        if self.sign != Sign::Aws {
-            *self.suspended() = Some("the frontend has refused an earlier signature".to_owned());
-        }
-        self.sign != Sign::Aws
-    }
-
     /// Explains a response if it is a refusal by AWS. The next request then looks for credentials again.
     pub(super) fn refusal(&self, response: &ApiResponse, unsigned: Option<&str>) -> Option<RequestError> {
         let content_type = response.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());

@@ -5,12 +5,12 @@ use std::sync::atomic::AtomicU64;
 use anyhow::{Context, Result};
 use carnax::admin::acl::{Acl, Operation, Principal, Resource};
 use carnax::admin::{
-    AlterToken, AlterTopic, ConfirmedColumn, Destruction, EraseKeys, MirrorOptions, NewToken, NodeId,
-    Promotion, PutQueue, QueuePosition, Quotas, TableRepairStep, UsageMonth,
+    AlterToken, AlterTopic, ConfirmedColumn, Destruction, EraseKeys, MessageState, MirrorOptions, NewToken,
+    NodeId, Promotion, PutQueue, QueuePosition, Quotas, TableRepairStep, UsageMonth,
 };
 use carnax::registry::{Deleted, Registry, SchemaSource};
 use carnax::topic::TopicId;
-use carnax::{Admin, MessageState, Offset, Start, Timestamp};
+use carnax::{Admin, Offset, Start, Timestamp};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -20,7 +20,6 @@ use crate::data_calls::FIRST;
 /// The name of a wake-up.
 const WAKEUP: &str = "wakeup";
 
-#[expect(deprecated, reason = "released programs make these calls")]
 pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>> {
     let Names { topic, jobs, odd, .. } = names;
     let given = || names.given.borrow().clone();
@@ -29,9 +28,7 @@ pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Ve
     let url = || std::env::var("CARNAX_ENDPOINT").map(|endpoint| format!("{endpoint}/000000000000/queue"));
     calls! {
         "Admin.put_queue" => admin.put_queue(odd, &PutQueue::new([jobs])).await,
-        "Admin.describe_queue" => admin.describe_queue(odd).await,
         "Admin.queue_details" => admin.queue_details(odd).await,
-        "Admin.list_queues" => admin.list_queues(odd).await,
         "Admin.list_queue_details" => admin.list_queue_details(odd).await,
         "Admin.pause_queue" => admin.pause_queue(odd).await,
         "Admin.resume_queue" => admin.resume_queue(odd).await,
@@ -49,12 +46,10 @@ pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Ve
         "Admin.reset_queue" => admin.reset_queue(odd, QueuePosition::Latest).await,
         "Admin.put_wakeup" => admin.put_wakeup(&given(), WAKEUP, &url()?, None).await,
         "Admin.put_queue_wakeup" => admin.put_queue_wakeup(&given(), WAKEUP, &url()?, None, &given()).await,
-        "Admin.wakeups" => admin.wakeups(&given()).await,
         "Admin.wakeup_details" => admin.wakeup_details(&given()).await,
         "Admin.delete_wakeup" => admin.delete_wakeup(&given(), WAKEUP).await,
         "Admin.delete_queue" => admin.delete_queue(odd).await,
         "Admin.list_groups" => admin.list_groups(odd).await,
-        "Admin.describe_group" => admin.describe_group(&group()).await,
         "Admin.group_details" => admin.group_details(&group()).await,
         "Admin.group_offsets" => admin.group_offsets(&group(), &[]).await,
         "Admin.commit_group_offsets" => {
@@ -67,7 +62,6 @@ pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Ve
     }
 }
 
-#[expect(deprecated, reason = "released programs make these calls")]
 pub(crate) fn of_topics<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>> {
     let Names { topic, jobs, odd, .. } = names;
     let given = || names.given.borrow().clone();
@@ -76,7 +70,6 @@ pub(crate) fn of_topics<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call<'a>>
     calls! {
         "Admin.create_topic" => admin.create_topic(topic, 1, &[]).await,
         "Admin.alter_topic" => admin.alter_topic(jobs, &AlterTopic::default().partitions(2)).await,
-        "Admin.describe_topic" => admin.describe_topic(topic).await,
         "Admin.topic_details" => admin.topic_details(topic).await,
         "Admin.list_topics" => admin.list_topics(topic).await,
         "Admin.offset" => admin.offset(topic, FIRST, Start::Latest).await,
@@ -170,7 +163,7 @@ pub(crate) fn of_the_cluster<'a>(admin: &'a Admin, names: &'a Names) -> Vec<Call
         "Admin.usage" => admin.usage(UsageMonth::This).await,
         "Admin.settings" => admin.settings().await,
         "Admin.alter_settings" => admin.alter_settings(&parsed(json!({ "settings": { "merge.slices": "32" } }))?).await,
-        "Admin.upgrade_cluster" => admin.upgrade_cluster(None, true).await,
+        "Admin.upgrade_cluster" => admin.upgrade_cluster(true).await,
         "Admin.add_node" => admin.add_node(&given(), true).await,
         "Admin.remove_node" => admin.remove_node(NodeId(given().parse().unwrap_or(1))).await,
         "Admin.transfer_leadership" => admin.transfer_leadership(Some(NodeId(1))).await,

@@ -8,12 +8,14 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use carnax::admin::PutQueue;
+use carnax::append::AppendHead;
+use carnax::group::GroupPartition;
 use carnax::queue::{AlterQueue, MessageId, QueuePosition};
 use carnax::raw::{Batches, FetchRequest, NewRecord, PartitionFrame};
 use carnax::record::Compression;
 use carnax::{
-    AppendHead, Client, ConsumedRecord, GroupConsumer, GroupPartition, Offset, OffsetReset, PartitionIndex,
-    Queue, ReceivedMessage, Record, Start, Timestamp, WorkOptions,
+    Client, ConsumedRecord, GroupConsumer, Offset, OffsetReset, PartitionIndex, Queue, ReceivedMessage,
+    Record, Start, Timestamp, WorkOptions,
 };
 use futures::{Stream, StreamExt, TryStreamExt};
 use serde_json::json;
@@ -41,7 +43,6 @@ pub(crate) fn of_topics<'a>(client: &'a Client, names: &'a Names) -> Vec<Call<'a
         "AtomicAppend.send" => client.append().to(name, Record::new("4")).send().await.map(drop),
         "AtomicAppend.send_with_ids" => client.append().to(name, Record::new("5")).send_with_ids().await.map(drop),
         "ProducerBuilder.build, Producer.send, Delivery.id, Producer.try_flush, Producer.try_close" => produce(client, name).await,
-        "Producer.flush, Producer.close" => produce_without_results(client, name).await,
         "Raw.append" => client.raw().append(name, FIRST, batch()?).await.map(drop),
         "Raw.append_all" => client.raw().append_all(name, vec![PartitionFrame { partition: FIRST, batches: batch()? }]).await.map(drop),
         "Raw.append_atomically" => client.raw().append_atomically(head(name)?, &[batch()?]).await.map(drop),
@@ -99,16 +100,6 @@ async fn produce(client: &Client, topic: &str) -> Result<()> {
     producer.try_flush().await?;
     producer.send(Record::new("8")).await?;
     Ok(producer.try_close().await?)
-}
-
-#[expect(deprecated, reason = "released programs make these calls")]
-async fn produce_without_results(client: &Client, topic: &str) -> Result<()> {
-    let producer = client.producer(topic).build().await?;
-    producer.send(Record::new("9")).await?;
-    producer.flush().await;
-    producer.send(Record::new("10")).await?;
-    producer.close().await;
-    Ok(())
 }
 
 fn batch() -> Result<Bytes> {

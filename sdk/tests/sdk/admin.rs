@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use carnax::{
-    AlterSettingsRequest, AlterTopic, CommitOffsetsRequest, ErrorCode, NodeId, Offset, OffsetEntry,
-    PartitionIndex, RequestError, ResetOffsetsRequest, ResetTo, Start, Timestamp,
+use carnax::admin::{
+    AlterSettingsRequest, AlterTopic, CommitOffsetsRequest, NodeId, OffsetEntry, ResetOffsetsRequest, ResetTo,
 };
+use carnax::{ErrorCode, Offset, PartitionIndex, RequestError, Start, Timestamp};
 use serde_json::{Value, json};
 
 use crate::log::{Log, topic_id};

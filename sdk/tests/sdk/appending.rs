@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use carnax::{ErrorCode, GroupName, MemberId, Offset, OffsetMove, PartitionIndex, Record, RequestError};
+use carnax::group::{GroupName, MemberId};
+use carnax::{ErrorCode, Offset, OffsetMove, PartitionIndex, Record, RequestError};
 use carnax_core::http::read_envelope;
 use carnax_core::limits;
 use carnax_core::partitioner::partition_of;

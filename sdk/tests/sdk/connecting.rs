@@ -4,7 +4,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use carnax::{Client, ClientBuilder, Connection, Connector, ErrorCode, RequestError, TcpConnector};
+use carnax::client::{Connection, Connector, TcpConnector};
+use carnax::{Client, ClientBuilder, ErrorCode, RequestError};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use carnax::consumer::ConsumeError;
 use carnax::{
-    ConsumeError, ConsumedRecord, Consumer, ErrorCode, Offset, OffsetReset, PartitionIndex, Record, Start,
-    Timestamp,
+    ConsumedRecord, Consumer, ErrorCode, Offset, OffsetReset, PartitionIndex, Record, Start, Timestamp,
 };
 use carnax_core::http::{FetchPartition, FetchPartitionsRequest};
 use carnax_core::record::{BatchBuilder, Compression, NewRecord, gap_batch, set_base_offset};

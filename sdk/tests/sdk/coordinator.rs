@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use carnax::{
-    AssignedTopic, CommitOffsetsRequest, Compression, ErrorCode, GroupOffsetResponse, GroupOffsetsResponse,
-    Offset, PartitionIndex, Timestamp,
-};
+use carnax::admin::{AssignedTopic, CommitOffsetsRequest, GroupOffsetsResponse};
+use carnax::{Compression, ErrorCode, GroupOffsetResponse, Offset, PartitionIndex, Timestamp};
 use carnax_core::http::{
     AppendGroupOffsets, AssignmentResponse, AtomicAppendResponse, CommitOffsetsResponse, HeartbeatRequest,
     JoinGroupRequest, LeftGroupResponse, OffsetMove, read_envelope,

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use carnax::consumer::ConsumeError;
+use carnax::group::{GroupBuilder, GroupError, GroupPartition, RebalanceListener};
 use carnax::{
-    ConsumeError, ConsumedRecord, ErrorCode, GroupBuilder, GroupConsumer, GroupError, GroupPartition, Offset,
-    OffsetReset, PartitionIndex, RebalanceListener, Start, Timestamp,
+    ConsumedRecord, ErrorCode, GroupConsumer, Offset, OffsetReset, PartitionIndex, Start, Timestamp,
 };
 use carnax_core::record::{BATCH_HEADER_BYTES, stamp_append_time};
 use futures::future::BoxFuture;

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax::{ErrorCode, Offset, PartitionIndex, ProduceError, Record, RecordMetadata, SideEffects};
+use carnax::producer::{ProduceError, RecordMetadata};
+use carnax::{ErrorCode, Offset, PartitionIndex, Record, SideEffects};
 use carnax_core::record::Batch;
 use carnax_test_support::wait_until;
 use http::{Method, Response};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use carnax::{GroupConsumer, GroupPartition, Offset, RebalanceListener, Start};
+use carnax::group::{GroupPartition, RebalanceListener};
+use carnax::{GroupConsumer, Offset, Start};
 use carnax_test_support::wait_until;
 use futures::future::BoxFuture;
 

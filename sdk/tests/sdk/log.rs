@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use carnax::{
-    AppendResponse, AppendResult, AtomicAppendResponse, AtomicAppendResult, ErrorCode, FencingToken,
-    FencingTokenResponse, Offset, PartitionIndex, Timestamp, TopicId, TopicResponse,
-};
+use carnax::admin::{FencingTokenResponse, TopicResponse};
+use carnax::append::{AtomicAppendResponse, AtomicAppendResult, FencingToken};
+use carnax::raw::{AppendResponse, AppendResult};
+use carnax::{ErrorCode, Offset, PartitionIndex, Timestamp, TopicId};
 use carnax_core::http::{
     AppendHead, OffsetResponse, PartitionFrame, PartitionOffsetResponse, PartitionResponse,
     RaiseEpochRequest, SetFencingTokenRequest, TopicOffsetsResponse, read_envelope_with_ack, read_frames,

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use carnax::{ConsumedRecord, ErrorCode, GroupConsumer, OffsetReset, ProcessError, Record};
+use carnax::group::ProcessError;
+use carnax::{ConsumedRecord, ErrorCode, GroupConsumer, OffsetReset, Record};
 use carnax_core::http::read_envelope;
 use http::Method;
 use tokio::sync::oneshot;

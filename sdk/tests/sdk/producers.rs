@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use carnax::{
-    AtomicAppendResult, ErrorCode, FencedEpochResponse, KeptReplyResponse, ProducerResponse, Timestamp,
-};
+use carnax::admin::{FencedEpochResponse, KeptReplyResponse, ProducerResponse};
+use carnax::append::AtomicAppendResult;
+use carnax::{ErrorCode, Timestamp};
 use carnax_core::limits;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::temporary_producer::Lifetime;

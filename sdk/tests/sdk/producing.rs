@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use carnax::{
-    ClientBuilder, Compression, Delivery, ErrorCode, Offset, PartitionIndex, ProduceError, Producer, Record,
-    RetrySettings, SideEffects,
-};
+use carnax::client::RetrySettings;
+use carnax::producer::{Delivery, ProduceError};
+use carnax::{ClientBuilder, Compression, ErrorCode, Offset, PartitionIndex, Producer, Record, SideEffects};
 use carnax_core::partitioner::partition_of;
 use carnax_test_support::wait_until;
 use http::Method;

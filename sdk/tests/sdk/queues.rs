@@ -5,11 +5,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax::{
-    Client, ErrorCode, Outcome, PutQueue, ReceivedMessage, Record, RequestError, RetrySettings, WorkOptions,
-};
-use carnax_core::http::{ReceiveRequest, SettleRequest, read_envelope_with_ack};
+use carnax::admin::PutQueue;
+use carnax::client::RetrySettings;
+use carnax::queue::Outcome;
+use carnax::{Client, ErrorCode, ReceivedMessage, Record, RequestError, WorkOptions};
+use carnax_core::http::{ReceiveRequest, read_envelope_with_ack};
 use http::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -18,12 +20,28 @@ use tokio_util::sync::CancellationToken;
 use crate::log::Log;
 use crate::server::{Received, Reply, Server, client, client_builder, in_time};
 
+#[derive(Debug, Deserialize)]
+struct Settlement {
+    ack: Vec<String>,
+    renew: Vec<String>,
+    release: Vec<Release>,
+    reject: Vec<Value>,
+    lease_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Release {
+    receipt: String,
+    #[serde(alias = "default_delay_ms")]
+    delay_ms: u64,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// The receipts and delivery counts of the messages that no worker has.
     messages: VecDeque<(&'static str, u32)>,
     receives: Vec<ReceiveRequest>,
-    settlements: Vec<SettleRequest>,
+    settlements: Vec<Settlement>,
     /// The responses to the next receives.
     errors: VecDeque<ErrorCode>,
     /// Whether a receive without messages returns.
@@ -42,7 +60,7 @@ impl State {
     }
 }
 
-/// A queue `q` with leases of one second, on a server of version 0.3.
+/// A queue `q` with leases of one second.
 struct Fixture {
     state: watch::Sender<State>,
     client: Client,
@@ -92,7 +110,10 @@ impl Fixture {
 
 fn description(name: &str, order: &str) -> Value {
     let config = json!({ "lease.ms": "1000", "order": order, "of.a.newer.server": "x" });
-    json!({ "name": name, "topics": ["t"], "config": config, "backlog": 0, "leased": 0, "waiting": 0, "dead": 0 })
+    json!({
+        "name": name, "topics": ["t"], "config": config, "backlog": 0, "leased": 0, "waiting": 0, "dead": 0,
+        "counts": { "waiting": 0, "scheduled": 0, "leased": 0, "dead": 0 }, "status": "running",
+    })
 }
 
 async fn serve(state: watch::Sender<State>, order: &'static str, request: Received) -> Reply {
@@ -100,9 +121,7 @@ async fn serve(state: watch::Sender<State>, order: &'static str, request: Receiv
         return Reply::json(&description("q", order));
     }
     if request.path == "/v1/queues/q/settle" {
-        let Ok(settlement) = serde_json::from_slice(&request.body) else {
-            return Reply::problem(ErrorCode::Malformed, |_| ());
-        };
+        let settlement = serde_json::from_slice(&request.body).unwrap();
         state.send_modify(|state| state.settlements.push(settlement));
         return Reply::json(&json!({ "results": [] }));
     }

@@ -1,6 +1,7 @@
-//! The reasons of errors from current, newer and released servers.
+//! The reasons of errors from current and newer servers, and the errors of older ones.
 
-use carnax::{Reason, RequestError};
+use carnax::RequestError;
+use carnax::error::Reason;
 use http::Response;
 use http_body_util::Full;
 use serde_json::{Value, json};
@@ -30,14 +31,25 @@ async fn each_reason_is_typed() {
 }
 
 #[tokio::test]
-async fn only_a_missing_reason_is_derived_from_the_facts() {
-    let mut problem = json!({"code": "forbidden", "topic": "t", "actual": "read.only"});
-    assert_eq!(refused(problem.clone()).await.reason(), Some(Reason::TopicReadOnly));
-    problem["reason"] = Value::Null;
+async fn a_reason_can_be_absent_or_newer_than_the_client() {
+    let mut problem = json!({"code": "forbidden", "topic": "t", "actual": "read.only", "reason": null});
     let plain = refused(problem.clone()).await;
     assert_eq!((plain.reason(), plain.problem().unwrap().reason_name()), (None, None));
     problem["reason"] = "newer".into();
     let newer = refused(problem).await;
     assert_eq!((newer.code(), newer.reason()), (Some("forbidden"), None));
     assert_eq!(newer.problem().unwrap().reason_name(), Some("newer"));
+}
+
+#[tokio::test]
+async fn an_unknown_call_names_the_older_server() {
+    for (code, detail, is_older) in [
+        ("route_not_found", "no route for path /v1/topics/t", true),
+        ("method_not_allowed", "method GET not allowed for path /v1/topics/t", true),
+        ("route_not_found", "topic t has no erasure 7", false),
+    ] {
+        let error = refused(json!({"code": code, "detail": detail})).await;
+        assert_eq!(error.code(), Some(code));
+        assert_eq!(error.to_string().contains("older than this client"), is_older, "{error}");
+    }
 }

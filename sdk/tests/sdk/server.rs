@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax::{Client, ClientBuilder, ErrorCode, ProblemDocument, RetrySettings};
+use carnax::client::RetrySettings;
+use carnax::error::ProblemDocument;
+use carnax::{Client, ClientBuilder, ErrorCode};
 use carnax_core::problem::{Facts, Problem};
 use futures::future::BoxFuture;
 use http::{HeaderMap, Method, Request, Response};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use carnax::{ErrorCode, ProduceError, Record, SideEffects};
+use carnax::producer::ProduceError;
+use carnax::{ErrorCode, Record, SideEffects};
 use http::Method;
 
 use crate::log::Log;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use carnax::{ProduceError, Producer, Record, SideEffects, Timestamp};
+use carnax::producer::ProduceError;
+use carnax::{Producer, Record, SideEffects, Timestamp};
 use http::Method;
 
 use crate::log::Log;

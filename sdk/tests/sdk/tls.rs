@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use carnax::{BuildError, Client, ErrorCode, RequestError, SideEffects};
+use carnax::error::BuildError;
+use carnax::{Client, ErrorCode, RequestError, SideEffects};
 use carnax_test_certificates::{Authority, Issued};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use carnax::{AlterToken, BuildError, Client, Grant, NewToken, Quotas};
+use carnax::Client;
+use carnax::admin::{AlterToken, Grant, NewToken, Quotas};
+use carnax::error::BuildError;
 use serde_json::{Value, json};
 
 use crate::server::{Received, Reply, Server, client_builder, in_time};

@@ -8,23 +8,16 @@ use carnax::record::Timestamp;
 use carnax::testing::message;
 use carnax_core::http::read_envelope_with_ack;
 use carnax_core::record::Batch;
-use http::Method;
 use serde_json::json;
 
-use crate::log::{Log, topic_id};
-use crate::server::{Received, Reply, Server, client_builder, in_time};
+use crate::log::Log;
+use crate::server::{Received, Server, client_builder, in_time};
 
 #[tokio::test]
 async fn delays_use_the_clock_of_the_client_and_the_last_schedule_counts() {
     let log = Log::new(1);
     let served = log.clone();
-    let server = Server::start(move |request: Received| {
-        let topic = json!({
-            "name": "t", "topic_id": topic_id(1), "partitions": 1, "config": {}, "created": 0, "can_schedule": true,
-        });
-        std::future::ready(if request.method == Method::GET { Reply::json(&topic) } else { served.serve(&request) })
-    })
-    .await;
+    let server = Server::start(move |request: Received| std::future::ready(served.serve(&request))).await;
     let client = client_builder([&server]).wall_clock(|| Timestamp::from_millis(1_000)).build().unwrap();
     let (delay, time) = (Duration::from_secs(2), UNIX_EPOCH + Duration::from_secs(9));
     let record = || Record::json(&json!({ "to": "ada" })).unwrap().with_time(time);

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::http::AssignedTopic;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::metadata::AssignedTopic;
 use carnax_core::time::Timestamp;
 
 use super::*;
