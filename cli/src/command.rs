@@ -292,7 +292,7 @@ mod tests {
             "carnax --endpoint http://a:1,http://b:2 cluster status",
             "carnax cluster transfer-leader",
             "carnax cluster settings",
-            "carnax cluster upgrade --to 6",
+            "carnax cluster upgrade --dry-run",
             "carnax cluster verify --metadata node-1:7001,node-2:7001 --object-store s3://bucket/p --listing-only",
             "carnax group reset billing --to @1700000000000 --topic flights --partition 3 --execute",
             "carnax group reset billing --ago 7200 --execute",

@@ -61,11 +61,8 @@ impl Confirmation {
         match admin.dry_run(call).await {
             Ok(counts) if is_change && !self.dry_run && is_harmless(&counts) => Ok(true),
             Ok(counts) => self.allows_counted(admin, &counts, action, out).await,
-            Err(error) if self.dry_run && error.code() == Some("route_not_found") => {
-                Err(error).context("this dry run needs frontends of version 0.6; nothing was changed")
-            }
             Err(error) if self.dry_run || is_refusal(&error) => Err(error.into()),
-            // The frontend has an earlier version, or the command is the remedy for what cannot be read.
+            // The command may be the remedy for what cannot be read.
             Err(error) => {
                 message(&format!("warning: cannot count what would be removed: {error}"));
                 self.ask(admin, &format!("{action}?")).await.map(|()| true)
@@ -122,7 +119,7 @@ async fn announce(admin: &Admin, call: Destruction<'_>, action: &str) {
     }
 }
 
-/// The line of a plan that names the cluster. Frontends up to version 0.6 know no name.
+/// The line of a plan that names the cluster.
 async fn cluster(admin: &Admin) -> String {
     cluster_line(admin.cluster_name().await.ok().as_deref())
 }
@@ -137,7 +134,7 @@ fn is_harmless(DryRun { removes, note, .. }: &DryRun) -> bool {
 
 /// Whether the call itself would fail with this error.
 fn is_refusal(error: &RequestError) -> bool {
-    let is_uncounted = matches!(error.code(), Some("route_not_found" | "damaged_batch"));
+    let is_uncounted = error.code() == Some("damaged_batch");
     !is_uncounted && !error.retryable() && error.problem().is_some_and(|problem| problem.status < 500)
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use carnax_core::metadata::ClusterStatus;
+use carnax_core::http::ClusterStatus;
 use carnax_frontend::{AccessRule, CorsSettings, HttpsSettings, KafkaSettings, MirrorSettings};
 use carnax_metadata_node::{ADMIN_TOKEN_VARIABLE, Disk};
 use carnax_object_store::ObjectStore;
@@ -91,6 +91,7 @@ impl Embedded {
         let mut settings = storage.node_settings();
         settings.heartbeat = ELECTION / 5;
         settings.election = ELECTION;
+        settings.upgrade_wait = Duration::ZERO;
         settings.skip_entry.clone_from(&options.skip_entry);
         settings.read_admin_token(options.admin_token.clone())?;
         ensure!(

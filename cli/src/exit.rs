@@ -4,7 +4,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::{error, io};
 
-use carnax::{ConsumeError, ProblemDocument, ProduceError, RequestError};
+use carnax::RequestError;
+use carnax::consumer::ConsumeError;
+use carnax::error::ProblemDocument;
+use carnax::producer::ProduceError;
 use carnax_core::problem::{Problem, Reason};
 use carnax_glue::PublishError;
 use carnax_object_store::ObjectStoreError;

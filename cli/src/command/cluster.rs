@@ -5,9 +5,10 @@ mod usage;
 mod verify;
 
 use anyhow::{Context, ensure};
-use carnax::admin::{ClusterDetails, Destruction};
-use carnax::{AlterSettingsRequest, ClusterResponse, ConfigValue, NodeId};
-use carnax_core::metadata::StateComparison;
+use carnax::admin::{
+    AlterSettingsRequest, ClusterDetails, ClusterResponse, ConfigValue, Destruction, NodeId,
+};
+use carnax_core::http::StateComparison;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -51,12 +52,9 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
     },
-    /// Raise the feature level after all metadata nodes run the new version; only a backup can undo this
+    /// Finish an upgrade now, instead of a day after its last old server; the previous release cannot run afterwards
     #[command(after_help = "Example: carnax cluster upgrade --dry-run")]
     Upgrade {
-        /// Raise to this level [default: the highest level that the leader supports]
-        #[arg(long, value_name = "LEVEL")]
-        to: Option<u32>,
         /// Show the result without raising the level; exit code 1 if the level cannot be raised
         #[arg(long)]
         dry_run: bool,
@@ -117,8 +115,8 @@ impl Cluster {
                     None => "no leader elected yet\n".to_owned(),
                 })?;
             }
-            Self::Upgrade { to, dry_run } => {
-                let upgrade = admin.upgrade_cluster(to, dry_run).await?;
+            Self::Upgrade { dry_run } => {
+                let upgrade = admin.upgrade_cluster(dry_run).await?;
                 out.document(&upgrade, description::upgrade)?;
                 out.flush()?;
                 ensure!(upgrade.lacking.is_empty(), "the feature level cannot be raised yet");

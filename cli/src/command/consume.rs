@@ -9,10 +9,8 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use carnax::{
-    Client, ConsumedRecord, Consumer, Offset, PartitionIndex, RequestError, Start, Timestamp,
-    TopicDetailsResponse,
-};
+use carnax::admin::TopicDetailsResponse;
+use carnax::{Client, ConsumedRecord, Consumer, Offset, PartitionIndex, RequestError, Start, Timestamp};
 use carnax_core::json_record;
 use clap::{Args, ValueEnum};
 

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
-use carnax::{Client, ClusterResponse, Record, RequestError, Start, Timestamp};
+use carnax::admin::ClusterResponse;
+use carnax::{Client, Record, RequestError, Start, Timestamp};
 use carnax_core::cluster_document;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::NodeRole;
+use carnax_core::http::NodeRole;
 use carnax_core::object_key::BOOTSTRAP;
 use carnax_frontend::{INVALID_FILE_NOTICE, PUBLIC_ISSUER_NOTICE};
 use carnax_object_store::{

@@ -3,11 +3,12 @@
 mod reset;
 
 use anyhow::Context;
-use carnax::admin::Destruction;
-use carnax::{
-    AssignedTopic, CommitOffsetsRequest, GroupDetailsResponse, GroupOffsetResponse, GroupOffsetsResponse,
-    GroupPhase, Offset, OffsetEntry, PartitionIndex, TopicName,
+use carnax::admin::{
+    AssignedTopic, CommitOffsetsRequest, Destruction, GroupDetailsResponse, GroupOffsetsResponse, GroupPhase,
+    OffsetEntry,
 };
+use carnax::topic::TopicName;
+use carnax::{GroupOffsetResponse, Offset, PartitionIndex};
 use clap::Subcommand;
 use serde_json::json;
 

@@ -4,7 +4,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use carnax::{Client, Identity};
+use carnax::Client;
+use carnax::admin::Identity;
 use carnax_core::time::Utc;
 use clap::Args;
 use futures::StreamExt;

@@ -28,7 +28,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use carnax::{QueueDetails, TopicName, TopicPattern};
+use carnax::admin::QueueDetails;
+use carnax::group::TopicPattern;
+use carnax::topic::TopicName;
 use carnax_core::time::Backoff;
 use clap::Args;
 use serde::Serialize;

@@ -8,8 +8,7 @@ mod single;
 
 use std::time::Duration;
 
-use carnax::admin::{Destruction, MessageCounts, QueuePosition};
-use carnax::{QueueDetails, QueueResponse, QueueTotals};
+use carnax::admin::{Destruction, MessageCounts, QueueDetails, QueuePosition, QueueResponse, QueueTotals};
 use clap::Subcommand;
 use serde_json::json;
 
@@ -118,7 +117,7 @@ impl Queue {
                 let heading =
                     ["queue", "topics", "waiting", "scheduled", "leased", "dead", "oldest", "status"];
                 out.list(&heading, &admin.list_queue_details(&prefix).await?, |details| {
-                    let MessageCounts { waiting, scheduled, leased, dead, .. } = details.message_counts();
+                    let MessageCounts { waiting, scheduled, leased, dead, .. } = details.counts;
                     let mut row = vec![details.queue.name.to_string(), topics(&details.queue)];
                     row.extend([waiting, scheduled, leased, dead].map(|count| count.to_string()));
                     row.extend([oldest(&details.queue), status(details)].map(or_dash));
@@ -184,8 +183,7 @@ fn report_clearing(details: &QueueDetails, out: &mut Output) -> anyhow::Result<(
 
 /// `None` if it is not known whether the queue has workers, and no limit holds it back.
 fn status(details: &QueueDetails) -> Option<String> {
-    let reported = details.status.as_deref().filter(|status| *status != "unknown");
-    let state = reported.or(details.paused.then_some("paused")).map(|status| status.replace('_', " "));
+    let state = (details.status != "unknown").then(|| details.status.replace('_', " "));
     let limit = details.limited_by.as_deref().map(|name| format!("limited by {}", printable(name)));
 
     state.into_iter().chain(limit).reduce(|state, limit| format!("{state}, {limit}"))
@@ -203,7 +201,7 @@ fn oldest(queue: &QueueResponse) -> Option<String> {
 
 fn summary(details: &QueueDetails) -> String {
     let (queue, name) = (&details.queue, &details.queue.name);
-    let MessageCounts { waiting, scheduled, leased, dead, .. } = details.message_counts();
+    let MessageCounts { waiting, scheduled, leased, dead, .. } = details.counts;
     let oldest = oldest(queue).map(|age| format!(", oldest {age}")).unwrap_or_default();
     let topics = topics(queue);
     let status = status(details).map(|status| format!(", {status}")).unwrap_or_default();

@@ -5,7 +5,8 @@ mod import;
 
 use anyhow::ensure;
 use carnax::admin::Destruction;
-use carnax::{Admin, Deleted, Registry, RequestError, SchemaSource, SchemaType};
+use carnax::registry::{Deleted, Registry, SchemaSource, SchemaType};
+use carnax::{Admin, RequestError};
 use clap::{Args, Subcommand};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;

@@ -9,8 +9,11 @@ mod repair;
 
 use std::time::Duration;
 
-use carnax::admin::{Destruction, ListedTable, TableDescription};
-use carnax::{Admin, RebuildPreview, TableDetailsResponse, TableResponse, TableRewrite};
+use carnax::Admin;
+use carnax::admin::{
+    Destruction, ListedTable, RebuildPreview, TableDescription, TableDetailsResponse, TableResponse,
+    TableRewrite,
+};
 use carnax_core::time::Utc;
 use clap::Subcommand;
 use indicatif::HumanBytes;
@@ -129,7 +132,7 @@ impl Table {
                 match admin.preview_table_rebuild(&topic).await {
                     Ok(RebuildPreview { lost_rows_max: 0, .. }) => {}
                     Ok(preview) => message(&format!("warning: {}", loss(&preview))),
-                    // A rebuild also repairs a table without manifests, and servers of version 0.3 have no preview.
+                    // A rebuild also repairs a table without manifests, which has no preview.
                     Err(_) => {
                         message("warning: a rebuild deletes the rows of deleted and expired records for good")
                     }
@@ -201,12 +204,10 @@ fn progress(topic: &str, rewrite: &TableRewrite, ended: &str) -> String {
     }
 }
 
-/// The released output comes from a route that makes no checks. Frontends up to version 0.5 have only that one.
+/// The dry run makes the checks of a rebuild, and the preview has the output.
 async fn plan_rebuild(admin: &Admin, topic: &str, out: &mut Output) -> anyhow::Result<()> {
-    match admin.dry_run(Destruction::RebuildTable(topic)).await {
-        Err(error) if error.code() != Some("route_not_found") => return Err(error.into()),
-        _ => Confirmation::name_cluster(admin).await,
-    }
+    admin.dry_run(Destruction::RebuildTable(topic)).await?;
+    Confirmation::name_cluster(admin).await;
     Ok(out.document(&admin.preview_table_rebuild(topic).await?, |preview| loss(preview) + "\n")?)
 }
 
@@ -230,8 +231,9 @@ fn backlog(table: &TableResponse) -> String {
 
 /// The mode already shows that a table is paused.
 fn warning(ListedTable { summary, state, .. }: &ListedTable) -> Option<String> {
-    let state = state.as_ref().filter(|state| *state != "complete" && summary.mode != "off")?;
-    Some(format!("warning: table {0} is {state}; see `carnax table describe {0}`", summary.topic))
+    let needs_attention = state != "complete" && summary.mode != "off";
+    needs_attention
+        .then(|| format!("warning: table {0} is {state}; see `carnax table describe {0}`", summary.topic))
 }
 
 fn description(
@@ -254,7 +256,7 @@ fn description(
             counted(gap, "offset")
         ));
     }
-    lines.extend(condition.iter().flat_map(condition::lines));
+    lines.extend(condition::lines(condition));
     lines.extend(declared_columns.iter().map(migrate::line));
     let mut text = lines.join("\n") + "\n";
     if !details.columns.is_empty() {

@@ -7,7 +7,8 @@ pub(crate) mod user;
 
 use std::time::Duration;
 
-use carnax::{Admin, AlterToken, Grant, NewToken, Quotas, Timestamp, TokenDescription};
+use carnax::admin::{AlterToken, Grant, NewToken, Quotas, TokenDescription};
+use carnax::{Admin, Timestamp};
 use carnax_core::time::Utc;
 use carnax_platform::quantity;
 use carnax_rpc::acl::USER_PREFIX;
@@ -125,8 +126,7 @@ impl Token {
                 let tokens = admin.tokens().await?;
                 out.list(&HEADING, &tokens, row)?;
                 out.flush()?;
-                // A server before version 0.5 has no such list.
-                for disabled in admin.disabled_principals().await.unwrap_or_default() {
+                for disabled in admin.disabled_principals().await? {
                     let id = disabled.principal.strip_prefix(USER_PREFIX);
                     if let Some(token) = tokens.iter().find(|token| Some(token.id.as_str()) == id) {
                         message(&format!("token {} is disabled: see `carnax principal list`", token.id));

@@ -3,8 +3,7 @@
 pub(super) mod delete;
 mod erase;
 
-use carnax::admin::Destruction;
-use carnax::{AlterTopic, PartitionDetailsResponse, TopicDetailsResponse, TopicResponse};
+use carnax::admin::{AlterTopic, Destruction, PartitionDetailsResponse, TopicDetailsResponse, TopicResponse};
 use clap::{Args, Subcommand};
 
 use crate::confirm::Confirmation;

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use anyhow::ensure;
-use carnax::admin::Destruction;
-use carnax::{Admin, TransactionDetailsResponse, TransactionResponse, TransactionState};
+use carnax::Admin;
+use carnax::admin::{Destruction, TransactionDetailsResponse, TransactionResponse, TransactionState};
 use clap::Subcommand;
 use serde_json::json;
 

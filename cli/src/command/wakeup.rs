@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carnax::{QueueWakeupResponse, WakeupDescription};
+use carnax::admin::{QueueWakeupResponse, WakeupDescription};
 use clap::Subcommand;
 use serde_json::json;
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::ensure;
-use carnax::{Client, ReceivedMessage, RetrySettings, WorkOptions};
+use carnax::client::RetrySettings;
+use carnax::{Client, ReceivedMessage, WorkOptions};
 use carnax_test_support::{DEADLINE, block_until};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -335,7 +336,7 @@ fn refused_and_forged_dead_letters_are_skipped_and_named() {
 }
 
 #[test]
-fn a_redrive_without_permission_to_receive_stops_at_a_refused_letter() {
+fn a_redrive_needs_the_permission_to_receive_from_the_queue() {
     let server = Server::start();
     for line in [
         "topic create jobs",
@@ -348,10 +349,7 @@ fn a_redrive_without_permission_to_receive_stops_at_a_refused_letter() {
         let headers = [["carnax-dead-queue", "work"], ["carnax-dead-topic", origin]];
         format!("{}\n", json!({ "value": origin, "headers": headers }))
     };
-    server.succeed(
-        &words("produce dead --input json"),
-        ["jobs", "other", "jobs"].map(letter).concat().as_bytes(),
-    );
+    server.succeed(&words("produce dead --input json"), ["jobs", "jobs"].map(letter).concat().as_bytes());
 
     let run = |token: &Value, line: &str| {
         let mut command = server.command(&words(line));
@@ -359,19 +357,17 @@ fn a_redrive_without_permission_to_receive_stops_at_a_refused_letter() {
         command.args(["--output", "json"]).env("CARNAX_TOKEN", secret).output().expect("program starts")
     };
     let admin = documents(&server, "token create --grant admin").remove(0);
-    let grants = "--grant describe:group/work --grant group:group/work.redrive --grant read:topic/dead --grant write:topic/jobs";
-    let operator: Value =
-        serde_json::from_slice(&run(&admin, &format!("token create {grants}")).stdout).expect("a token");
+    let operator = |operation: &str| -> Value {
+        let grants = "--grant group:group/work.redrive --grant read:topic/dead --grant read,write:topic/jobs";
+        let created = run(&admin, &format!("token create --grant {operation}:group/work {grants}"));
+        serde_json::from_slice(&created.stdout).expect("a token")
+    };
 
-    let errors = text(&run(&operator, "queue redrive work").stderr);
-    assert!(
-        errors.contains("stopped after 1 dead letter") && errors.contains("1 of dead/0 stays dead"),
-        "{errors}"
-    );
+    let errors = text(&run(&operator("describe"), "queue redrive work").stderr);
+    assert!(errors.contains("forbidden"), "{errors}");
     assert_eq!(text(&run(&admin, "queue messages work --state dead").stdout).lines().count(), 2);
 
-    assert!(run(&admin, "queue discard work dead/0/1").status.success());
-    assert!(run(&operator, "queue redrive work").status.success());
+    assert!(run(&operator("group"), "queue redrive work").status.success());
     assert_eq!(text(&run(&admin, "consume jobs").stdout).lines().count(), 2);
 }
 

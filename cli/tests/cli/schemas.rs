@@ -3,7 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use carnax::{Client, Registry, RequestError};
+use carnax::registry::Registry;
+use carnax::{Client, RequestError};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 

@@ -66,7 +66,7 @@ impl Producer {
         })
     }
 
-    /// The positions are those of `docs/reference/formats.md`.
+    /// The positions are those of `docs/dev/formats.md`.
     fn batch(&self, value: &str) -> Bytes {
         let mut builder = BatchBuilder::new(1_000);
         let timestamp = Timestamp::from_millis(1_700_000_000_000);

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use bytes::{Bytes, BytesMut};
-use carnax::{Client, Compression, FetchRequest, Offset, PartitionIndex, Record, Start, Timestamp, TopicId};
+use carnax::raw::FetchRequest;
+use carnax::{Client, Compression, Offset, PartitionIndex, Record, Start, Timestamp, TopicId};
 use carnax_core::limits;
 use carnax_core::record::{BatchBuilder, NewRecord, RecordRefused};
 use futures::StreamExt;

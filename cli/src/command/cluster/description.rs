@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use carnax::admin::{ClusterDetails, StandbyAge};
-use carnax::{ClusterUpgraded, JobDescription, JobKind, MaintenanceDescription, SettingsResponse};
-use carnax_core::metadata::{DiskUsage, NodeRole, StateComparison};
+use carnax::admin::{
+    ClusterDetails, ClusterUpgraded, JobDescription, JobKind, MaintenanceDescription, SettingsResponse,
+    StandbyAge,
+};
+use carnax_core::http::{DiskUsage, NodeRole, StateComparison};
 
 use crate::output::{or_dash, printable, table};
 use crate::words::{bytes, counted, duration, number, runbook, setting};

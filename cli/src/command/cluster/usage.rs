@@ -1,7 +1,9 @@
 //! `carnax cluster usage`: monthly usage and cost.
 
-use carnax::admin::{SmallAppends, TopicSmallAppends};
-use carnax::{Admin, ErrorCode, TokenUsageResponse, TopicUsageResponse, UsageMonth, UsageResponse};
+use carnax::Admin;
+use carnax::admin::{
+    SmallAppends, TokenUsageResponse, TopicSmallAppends, TopicUsageResponse, UsageMonth, UsageResponse,
+};
 use clap::Args;
 use serde::Serialize;
 
@@ -20,21 +22,14 @@ pub(crate) struct Usage {
 struct Report {
     #[serde(flatten)]
     usage: UsageResponse,
-    /// Absent if the cluster is too old to count them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    small_appends: Option<SmallAppends>,
+    small_appends: SmallAppends,
 }
 
 impl Usage {
     pub(crate) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let month = if self.last_month { UsageMonth::Last } else { UsageMonth::This };
         let usage = admin.usage(month).await?;
-        let small_appends = match admin.small_appends(month).await {
-            Err(error) if error.is(ErrorCode::FeatureLevelTooLow) || error.is(ErrorCode::RouteNotFound) => {
-                None
-            }
-            result => Some(result?),
-        };
+        let small_appends = admin.small_appends(month).await?;
         Ok(out.document(&Report { usage, small_appends }, description)?)
     }
 }
@@ -64,7 +59,7 @@ fn description(Report { usage, small_appends }: &Report) -> String {
         counted(traffic.records_out, "record"),
         bytes(traffic.bytes_out),
     );
-    let small_appends = small_appends.as_ref().filter(|small| small.total.bytes > 0);
+    let small_appends = Some(small_appends).filter(|small| small.total.bytes > 0);
     if let Some(SmallAppends { total, .. }) = small_appends {
         text.push_str(&format!(
             "quorum    {} of small appends between zones: ${:.4}; batches of 1 MiB would save ${:.4}\n",

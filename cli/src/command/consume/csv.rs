@@ -27,7 +27,7 @@ pub(super) fn write_row(out: &mut Vec<u8>, record: &ConsumedRecord, value: Optio
     write_cell(out, &text(record.key.as_deref()));
     if fields.is_empty() {
         write_cell(out, &text(value));
-        let header = |header: &carnax::Header| {
+        let header = |header: &carnax::record::Header| {
             format!("{}={}", text(Some(&header.key)), text(header.value.as_deref()))
         };
         write_cell(out, &record.headers.iter().map(header).collect::<Vec<_>>().join("\n"));

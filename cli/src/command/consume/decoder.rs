@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use carnax::{ConsumedRecord, Registry, SchemaType};
+use carnax::ConsumedRecord;
+use carnax::registry::{Registry, SchemaType};
 use carnax_platform::cache::Cache;
 use carnax_schema::{Format, Frame, Reference, Schema, SchemaId, VALUE_HEADER};
 

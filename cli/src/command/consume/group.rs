@@ -5,7 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use carnax::{Client, GroupConsumer, GroupError, GroupPartition, OffsetReset, Start};
+use carnax::group::{GroupError, GroupPartition};
+use carnax::{Client, GroupConsumer, OffsetReset, Start};
 
 use super::writer::RecordWriter;
 use super::{Limits, POLL_WAIT};

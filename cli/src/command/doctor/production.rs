@@ -45,12 +45,14 @@ pub(super) async fn check(global: &GlobalOptions, findings: &mut Findings<'_>) -
     )?;
     let [level, max] =
         [cluster.metadata.feature_level, cluster.metadata.feature_level_max].map(Option::unwrap_or_default);
-    require("feature level", level == max, format!("{level} of {max}"), "run `carnax cluster upgrade`")?;
-    for (check, name, wanted, needed) in [
-        ("audit log", "audit.enabled", "1", carnax_rpc::level::AUDIT),
-        ("undo", UNDO_SETTING, "24h", carnax_rpc::level::UNDELETE),
-    ] {
-        let value = settings.get(name).filter(|_| level >= needed).map_or("0", String::as_str);
+    require(
+        "feature level",
+        level == max,
+        format!("{level} of {max}"),
+        "wait for the automatic raise (see `carnax cluster status`), or run `carnax cluster upgrade`",
+    )?;
+    for (check, name, wanted) in [("audit log", "audit.enabled", "1"), ("undo", UNDO_SETTING, "24h")] {
+        let value = settings.get(name).map_or("0", String::as_str);
         require(
             check,
             value != "0",

@@ -12,13 +12,11 @@ const TABLES_MAX: usize = 10;
 /// Omits paused tables. Failed requests are ignored, because the other checks report their cause.
 pub(super) async fn check(admin: &Admin, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     let mut tables = admin.list_table_states("").await.unwrap_or_default();
-    tables.retain(|table| {
-        table.summary.mode != "off" && table.state.as_ref().is_some_and(|state| state != "complete")
-    });
-    tables.sort_by_key(|table| table.state.as_deref() != Some("stopped"));
+    tables.retain(|table| table.summary.mode != "off" && table.state != "complete");
+    tables.sort_by_key(|table| table.state != "stopped");
     for table in tables.iter().take(TABLES_MAX) {
         let topic = table.summary.topic.as_str();
-        let Some(condition) = admin.inspect_table(topic).await.ok().and_then(|table| table.condition) else {
+        let Ok(condition) = admin.inspect_table(topic).await.map(|table| table.condition) else {
             continue;
         };
         let Some(first) = condition.causes.first() else { continue };

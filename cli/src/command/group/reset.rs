@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use carnax::{Admin, PartitionIndex, ResetOffsetsRequest, ResetOffsetsResponse, ResetTo, TopicName};
+use carnax::admin::{ResetOffsetsRequest, ResetOffsetsResponse, ResetTo};
+use carnax::topic::TopicName;
+use carnax::{Admin, PartitionIndex};
 use carnax_platform::quantity;
 use clap::Args;
 

@@ -6,7 +6,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use carnax::{Batches, NewRecord, Offset};
+use carnax::Offset;
+use carnax::raw::{Batches, NewRecord};
 use carnax_core::limits;
 use carnax_core::record::Batch;
 

@@ -1,6 +1,7 @@
 //! Describes a topic in the form that its creation and its changes return.
 
-use carnax::{Admin, RequestError, TopicDetailsResponse, TopicResponse};
+use carnax::admin::{TopicDetailsResponse, TopicResponse};
+use carnax::{Admin, RequestError};
 
 pub(super) async fn describe(admin: &Admin, topic: &str) -> Result<TopicResponse, RequestError> {
     let TopicDetailsResponse { name, topic_id, partitions, config, created, partition_offsets } =

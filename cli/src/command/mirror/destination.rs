@@ -2,12 +2,13 @@
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use carnax::{
-    AlterTopic, AppendCondition, AppendHead, AppendPart, AtomicAppendResponse, Client, ErrorCode,
-    FencingToken, PartitionIndex, TopicId, TopicName, TopicResponse,
-};
+use carnax::admin::{AlterTopic, TopicResponse};
+use carnax::append::{AppendCondition, AppendHead, AppendPart, AtomicAppendResponse, FencingToken};
+use carnax::topic::TopicName;
+use carnax::{Client, ErrorCode, PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::topic::{ConfigEntries, IgnoredEntry};
+use carnax_core::topic::ConfigEntries;
+use carnax_rpc::IgnoredEntry;
 
 use super::description::describe;
 use super::meter::Meter;
@@ -99,11 +100,9 @@ pub(super) async fn ensure_topic(
                 TIMESTAMP_TYPE => (TIMESTAMP_TYPE, CREATE_TIME),
                 name => (name, value.as_str()),
             });
-            // Clusters of a lower feature level refuse these, although they change nothing.
-            let config = config.filter(|entry| *entry != ("append.durability", "bucket"));
             let config =
                 config.filter(|(name, _)| IgnoredEntry::find(name).is_none() && *name != "read.only");
-            // These need the feature level and the schemas of the source.
+            // These need the schemas of the source.
             let (omitted, config): (Vec<_>, Vec<_>) =
                 config.partition(|(name, _)| name.starts_with("table.") || name.starts_with("value.schema."));
             for (entry, value) in omitted {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carnax::{
-    Client, CommitOffsetsRequest, ErrorCode, GroupName, GroupOffsetResponse, Offset, OffsetEntry,
-    PartitionIndex, TopicDetailsResponse, TopicId, TopicName,
-};
+use carnax::admin::{CommitOffsetsRequest, OffsetEntry, TopicDetailsResponse};
+use carnax::group::GroupName;
+use carnax::topic::TopicName;
+use carnax::{Client, ErrorCode, GroupOffsetResponse, Offset, PartitionIndex, TopicId};
 use carnax_core::limits;
 use serde::Serialize;
 

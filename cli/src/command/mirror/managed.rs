@@ -4,8 +4,7 @@ mod inspect;
 mod promote;
 mod status;
 
-use carnax::admin::Destruction;
-use carnax::{MirrorOptions, MirrorState};
+use carnax::admin::{Destruction, MirrorOptions, MirrorState};
 use clap::{Args, Command, Subcommand};
 use serde_json::json;
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use carnax::{Client, ErrorCode, QueueDetails, TopicName};
+use carnax::admin::QueueDetails;
+use carnax::topic::TopicName;
+use carnax::{Client, ErrorCode};
 
 use super::meter::Meter;
 use super::selection::{self, GroupPattern};

@@ -5,7 +5,10 @@
 //! refused keeps its token, so the progress is also read before.
 
 use anyhow::{Context, bail, ensure};
-use carnax::{Client, ErrorCode, FencingToken, Offset, TopicId, TopicName, TopicResponse};
+use carnax::admin::TopicResponse;
+use carnax::append::FencingToken;
+use carnax::topic::TopicName;
+use carnax::{Client, ErrorCode, Offset, TopicId};
 use carnax_platform::entropy::{Entropy, SystemEntropy};
 
 use super::clusters::Clusters;

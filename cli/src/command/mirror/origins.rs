@@ -4,7 +4,9 @@
 //! token of its source after it has set that of its destination, so of two opposite mirrors at least one sees the other.
 
 use anyhow::Context;
-use carnax::{Client, FencingToken, PartitionIndex, TopicId, TopicName};
+use carnax::append::FencingToken;
+use carnax::topic::TopicName;
+use carnax::{Client, PartitionIndex, TopicId};
 
 /// The partition of each destination topic that has the fencing token of the mirror, for all partitions of the topic.
 pub(super) const FENCED_PARTITION: PartitionIndex = PartitionIndex(0);

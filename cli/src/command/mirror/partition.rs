@@ -3,10 +3,9 @@
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use carnax::{
-    AtomicAppendResponse, Client, ErrorCode, FetchRequest, FetchResponse, Offset, PartitionIndex,
-    RequestError,
-};
+use carnax::append::AtomicAppendResponse;
+use carnax::raw::{FetchRequest, FetchResponse};
+use carnax::{Client, ErrorCode, Offset, PartitionIndex, RequestError};
 
 use super::batches::{Prepared, prepare};
 use super::destination::TopicPair;

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use carnax::{Client, ErrorCode, Offset, PartitionIndex, Start, TopicId, TopicName};
+use carnax::topic::TopicName;
+use carnax::{Client, ErrorCode, Offset, PartitionIndex, Start, TopicId};
 use carnax_core::limits;
 use carnax_core::record::{BatchBuilder, Compression, NewRecord};
 use carnax_core::topic::ConfigEntries;

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use carnax::{Client, ErrorCode, GroupName, GroupSummary, QueueDetails, TopicName, TopicPattern};
+use carnax::Client;
+use carnax::admin::{GroupSummary, QueueDetails};
+use carnax::group::{GroupName, TopicPattern};
+use carnax::topic::TopicName;
 use carnax_core::name::pattern_matches;
 
 use super::progress::PROGRESS_TOPIC;
@@ -67,13 +70,7 @@ pub(super) async fn queues(client: &Client, patterns: &[GroupPattern]) -> anyhow
     if patterns.is_empty() {
         return Ok(Vec::new());
     }
-    let mut queues = match client.admin().list_queue_details("").await {
-        // The cluster is too old to have any.
-        Err(error) if error.is(ErrorCode::RouteNotFound) || error.is(ErrorCode::FeatureLevelTooLow) => {
-            Vec::new()
-        }
-        listed => listed?,
-    };
+    let mut queues = client.admin().list_queue_details("").await?;
     queues.retain(|QueueDetails { queue, .. }| {
         patterns.iter().any(|pattern| pattern.matches(queue.name.as_str()))
     });

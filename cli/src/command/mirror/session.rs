@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::Instant;
 
-use carnax::TopicName;
+use carnax::topic::TopicName;
 use futures::{StreamExt, stream};
 
 use super::clusters::Clusters;

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use carnax::{ErrorCode, RequestError, TopicName};
+use carnax::topic::TopicName;
+use carnax::{ErrorCode, RequestError};
 use futures::{StreamExt, stream};
 
 use super::meter::Meter;

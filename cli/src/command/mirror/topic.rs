@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
-use carnax::{AlterTopic, Client, Offset, PartitionIndex, RequestError, TopicName, TopicResponse};
+use carnax::admin::{AlterTopic, TopicResponse};
+use carnax::topic::TopicName;
+use carnax::{Client, Offset, PartitionIndex, RequestError};
 use carnax_core::topic::ConfigEntries;
 
 use super::clusters::Clusters;

@@ -1,6 +1,7 @@
 //! Waits for the deliveries of the sent lines.
 
-use carnax::{Delivery, ProduceError, SideEffects};
+use carnax::SideEffects;
+use carnax::producer::{Delivery, ProduceError};
 use carnax_core::id::MessageId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use anyhow::anyhow;
-use carnax::{PartitionIndex, ProduceError, Producer, Record, Timestamp};
+use carnax::producer::ProduceError;
+use carnax::{PartitionIndex, Producer, Record, Timestamp};
 use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 

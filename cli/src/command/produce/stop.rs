@@ -66,7 +66,7 @@ impl fmt::Display for StopPoint {
 mod tests {
     use std::time::Duration;
 
-    use carnax::ProduceError;
+    use carnax::producer::ProduceError;
 
     use super::*;
 

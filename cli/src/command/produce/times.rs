@@ -1,7 +1,6 @@
 //! Gives records the times in their lines, and says once what a user may not expect of them.
 
 use carnax::{Client, Record};
-use carnax_core::topic::{TimestampType, TopicConfig};
 
 use crate::clock::now;
 use crate::output::message;
@@ -15,11 +14,9 @@ pub(super) struct Times {
 impl Times {
     pub(super) async fn new(options: TimeOptions, client: &Client, topic: &str) -> anyhow::Result<Self> {
         if options.timestamp_field.is_some() {
-            let mut entries = client.admin().topic_details(topic).await?.config;
-            entries.retain(|name, _| name == "message.timestamp.type");
-            let config = TopicConfig::from_entries(&entries)?;
+            let config = client.admin().topic_details(topic).await?.config;
             anyhow::ensure!(
-                config.timestamp_type != TimestampType::LogAppendTime,
+                config.get("message.timestamp.type").is_none_or(|kind| kind != "LogAppendTime"),
                 "--timestamp-field has no effect: topic {topic} has message.timestamp.type=LogAppendTime"
             );
         }

@@ -1,6 +1,7 @@
 //! `carnax queue messages`: lists messages without leasing them.
 
-use carnax::{Admin, ListedMessage, MessagePosition, MessageState, Offset, PartitionIndex};
+use carnax::admin::{ListedMessage, MessagePosition, MessageState};
+use carnax::{Admin, Offset, PartitionIndex};
 use carnax_core::json_record::StoredRecord;
 use carnax_core::time::Utc;
 use clap::{Args, ValueEnum};
@@ -130,6 +131,6 @@ pub(super) fn row(listed: &ListedMessage) -> Vec<String> {
         or_dash(listed.omitted.as_ref().map(|why| format!("({why})")).or(listed.value.as_deref().map(shown))),
         or_dash(listed.error.as_ref().or(listed.reason.as_ref()).map(|text| one_line(text.as_bytes()))),
         or_dash(listed.failed_at.map(Utc)),
-        or_dash(listed.id),
+        listed.id.to_string(),
     ]
 }

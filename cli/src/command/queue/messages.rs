@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use carnax::{Client, ReceivedMessage, SettleResult};
+use carnax::queue::SettleResult;
+use carnax::{Client, ReceivedMessage};
 use carnax_core::json_record::StoredRecord;
 use carnax_platform::quantity;
 use clap::{ArgGroup, Args};
@@ -87,12 +88,12 @@ impl Settle {
     pub(super) async fn run(self, client: &Client, out: &mut Output) -> anyhow::Result<()> {
         let (error, delay) = (self.error.unwrap_or_default(), self.delay);
         let mut settle = client.queue(&self.queue).settle();
-        settle = self.ack.iter().fold(settle, carnax::Settle::ack);
+        settle = self.ack.iter().fold(settle, carnax::queue::Settle::ack);
         settle = self
             .release
             .iter()
             .fold(settle, |settle, receipt| settle.release_with_error(receipt, delay, &error));
-        settle = self.renew.iter().fold(settle, carnax::Settle::renew);
+        settle = self.renew.iter().fold(settle, carnax::queue::Settle::renew);
         settle = self.reject.iter().fold(settle, |settle, receipt| settle.reject_with_error(receipt, &error));
         settle = self
             .postpone

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
+use carnax::admin::{PutQueue, QueueDetails, QueueResponse};
 use carnax::queue::AlterQueue;
-use carnax::{Admin, Client, ErrorCode, PutQueue, QueueDetails, QueueResponse};
+use carnax::{Admin, Client, ErrorCode};
 use carnax_platform::quantity;
 use carnax_rpc::QueueConfig;
 use clap::{Args, ValueEnum};
@@ -110,11 +111,7 @@ impl Alter {
         if !must_replace {
             let change = reset.iter().fold(AlterQueue::default(), AlterQueue::reset);
             let change = config.iter().fold(change, |change, (name, value)| change.set(name, value));
-            match client.queue(&queue).alter(&change).await {
-                // A frontend before version 0.7 can only replace the queue.
-                Err(error) if error.is(ErrorCode::FeatureLevelTooLow) => {}
-                result => return Ok(result?),
-            }
+            return Ok(client.queue(&queue).alter(&change).await?);
         }
 
         let mut topics = topics_of(&existing);
@@ -138,10 +135,8 @@ fn is_identical(
     let given = config.iter().map(|(name, value)| (name.clone(), plain_value(name, value))).collect();
     let wanted = QueueConfig::from_entries(&given)?.to_entries();
 
-    // An older server does not report the newer entries.
-    let mut actual = QueueConfig::default().to_entries();
-    actual.extend(existing.config.clone());
-    Ok(wanted.iter().all(|(name, value)| actual.get(name) == Some(value)) && *topics == topics_of(existing))
+    let has_config = wanted.iter().all(|(name, value)| existing.config.get(name) == Some(value));
+    Ok(has_config && *topics == topics_of(existing))
 }
 
 /// A value as servers store it.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use carnax::{SchemaReference, SchemaSource, SchemaType};
+use carnax::registry::{SchemaReference, SchemaSource, SchemaType};
 use carnax_schema::limits::SCHEMA_BYTES_MAX;
 use clap::{Args, ValueEnum};
 use serde_json::Value;

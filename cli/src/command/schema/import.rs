@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use carnax::{Deleted, Registry, SubjectVersion};
+use carnax::registry::{Deleted, Registry, SubjectVersion};
 use clap::Args;
 use futures::{StreamExt, stream};
 use serde_json::json;

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{bail, ensure};
-use carnax::TopicName;
 use carnax::admin::{Admin, TableDescription};
+use carnax::topic::TopicName;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 

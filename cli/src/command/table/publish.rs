@@ -1,6 +1,6 @@
 //! `carnax table publish`.
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use carnax::admin::{self, Admin};
 use carnax_core::topic::TopicName;
 use carnax_glue::{Answer, Cluster, Database, Glue, Report, Settings, StoreUrl, TableVersion};
@@ -34,12 +34,7 @@ impl Publish {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let Self { glue_database, prefix, keyed, take_over, dry_run } = self;
         let settings = Settings { prefixes: prefix, keyed, take_over, dry_run };
-        let listed = match admin.list_table_versions("").await {
-            Err(error) if error.code() == Some("route_not_found") => {
-                return Err(error).context("publishing needs frontends of version 0.6");
-            }
-            listed => listed?,
-        };
+        let listed = admin.list_table_versions("").await?;
         let tables: Vec<_> = listed.tables.into_iter().map(convert).collect();
 
         let glue = Glue::from_environment(glue_database).await?;

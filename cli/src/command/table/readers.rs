@@ -1,6 +1,6 @@
 //! The statements with which query engines read a table.
 
-use carnax::TopicName;
+use carnax::topic::TopicName;
 
 /// Topic names have no quotes or backslashes, so they only need to be enclosed in quotes.
 pub(super) fn examples(endpoint: &str, topic: &TopicName, location: &str) -> String {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
-use carnax::admin::DryRun;
-use carnax::{AccessExplanation, Grant};
+use carnax::admin::acl::AccessExplanation;
+use carnax::admin::{DryRun, Grant};
 use carnax_rpc::acl::{
     self, CLUSTER_NAME, GROUP_PREFIX, Operation, Pattern, Permission, ResourceType, USER_PREFIX,
 };
@@ -154,7 +154,7 @@ impl Acl {
 }
 
 impl Selection {
-    fn acls(&self) -> anyhow::Result<BTreeSet<carnax::Acl>> {
+    fn acls(&self) -> anyhow::Result<BTreeSet<carnax::admin::acl::Acl>> {
         let Self { principal, grants, operations, resource, deny } = self;
         let permission = if *deny { Permission::Deny } else { Permission::Allow };
         let mut rows: Vec<_> = grants.iter().flat_map(|grant| acl::rows_of_grant(grant, principal)).collect();
@@ -177,7 +177,7 @@ impl Selection {
 }
 
 impl Resources {
-    fn is_covered_by(&self, acl: &carnax::Acl) -> bool {
+    fn is_covered_by(&self, acl: &carnax::admin::acl::Acl) -> bool {
         let has_name = match acl.pattern.as_str() {
             "prefixed" => self.name.starts_with(&acl.name),
             _ => acl.name == self.name || acl.name == acl::WILDCARD,
@@ -208,7 +208,7 @@ fn text(value: impl Serialize) -> String {
     serde_json::json!(value).as_str().unwrap_or_default().to_owned()
 }
 
-fn row(acl: &carnax::Acl) -> Vec<String> {
+fn row(acl: &carnax::admin::acl::Acl) -> Vec<String> {
     let star = if acl.pattern == "prefixed" { "*" } else { "" };
     let resource = match acl.resource_type.as_str() {
         "cluster" => "cluster".to_owned(),

@@ -3,7 +3,7 @@
 use std::io;
 
 use anyhow::{Context, bail, ensure};
-use carnax::Quotas;
+use carnax::admin::Quotas;
 use carnax_core::time::Utc;
 use carnax_rpc::acl::USER_PREFIX;
 use clap::Subcommand;
@@ -77,7 +77,7 @@ impl User {
                 out.document(&json!({ "name": user }), |_| format!("changed user {user}\n"))?;
             }
             Self::Delete { user } => {
-                let is_stored = |known: &carnax::User| {
+                let is_stored = |known: &carnax::admin::acl::User| {
                     known.name == user && (!known.mechanisms.is_empty() || known.quotas != Quotas::default())
                 };
                 ensure!(
@@ -102,7 +102,7 @@ fn name(text: &str) -> anyhow::Result<String> {
     Ok(name.to_owned())
 }
 
-fn row(user: &carnax::User) -> Vec<String> {
+fn row(user: &carnax::admin::acl::User) -> Vec<String> {
     let yes_if = |is_set| if is_set { "yes" } else { "no" }.to_owned();
     vec![
         user.name.clone(),

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::bail;
-use carnax::admin::Destruction;
 use carnax::admin::acl::Acl;
-use carnax::{Admin, DeletedTopic, RequestError, TopicResponse};
+use carnax::admin::{DeletedTopic, Destruction, TopicResponse};
+use carnax::{Admin, RequestError};
 use carnax_core::id::TopicId;
 use carnax_core::time::Utc;
 use clap::Args;
@@ -159,15 +159,11 @@ pub(super) async fn list(admin: &Admin, prefix: &str, out: &mut Output) -> anyho
     Ok(())
 }
 
-/// Deletes a topic permanently, in a cluster of any version.
+/// Deletes a topic permanently.
 pub(crate) async fn delete_and_purge(admin: &Admin, topic: &str) -> Result<TopicId, RequestError> {
     let id = admin.delete_topic(topic).await?;
-    match admin.purge_topic(topic, id).await {
-        Err(error) if !matches!(error.code(), Some("route_not_found" | "feature_level_too_low")) => {
-            Err(error)
-        }
-        _ => Ok(id),
-    }
+    admin.purge_topic(topic, id).await?;
+    Ok(id)
 }
 
 /// ACLs apply to names, so another name can open the records to a principal that was denied them.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use carnax::{Admin, EraseKeys, Erasure, ErasureState};
+use carnax::Admin;
+use carnax::admin::{EraseKeys, Erasure, ErasureState};
 use carnax_core::time::Utc;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
@@ -17,8 +18,8 @@ use crate::words::counted;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const NO_MATCH: &str = "no record or row has these keys. Unless they were deleted before, compare them with the keys that \
     `carnax consume --output json` shows";
-const NOT_DECODED: &str = "warning: below feature level 14, an erasure does not decode keys, and can miss some of their encodings; \
-    erase them again after `carnax cluster upgrade`";
+const NOT_DECODED: &str = "warning: the cluster has not decoded the keys, and can miss some of their encodings; it may be older \
+    than this program: upgrade it, run `carnax cluster upgrade`, and erase them again";
 
 #[derive(Debug, Args)]
 pub(crate) struct Erase {

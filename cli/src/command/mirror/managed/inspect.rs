@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
-use carnax::{Admin, MirrorFinding, MirrorOptions, MirrorSeverity};
+use carnax::Admin;
+use carnax::admin::{MirrorFinding, MirrorOptions, MirrorSeverity};
 use serde_json::json;
 
 use crate::output::{Output, message, printable};

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
-use carnax::{Admin, Mirror, MirrorState, MirroredTopic, Promotion};
+use carnax::Admin;
+use carnax::admin::{Mirror, MirrorState, MirroredTopic, Promotion};
 use carnax_core::time::Utc;
 use clap::Args;
 
@@ -61,7 +62,7 @@ impl Promote {
             ensure!(inspect::passes(&mirror.findings), "the promotion would lose what the errors name");
             return Ok(());
         }
-        // Version 0.4 has no dry run, and the promotion repeats any other refusal.
+        // The promotion repeats a refusal of its dry run.
         if !force
             && confirmation.is_needed()
             && let Ok(mirror) = admin.promote_mirror(&name, &preview).await

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carnax::{Mirror, MirrorState, MirroredTopic};
+use carnax::admin::{Mirror, MirrorState, MirroredTopic};
 
 use crate::output::{printable, table};
 use crate::words::duration;
