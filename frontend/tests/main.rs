@@ -23,6 +23,7 @@ mod frontend {
     mod console;
     mod dry_runs;
     mod fetching;
+    mod floor;
     mod groups;
     mod guarantees;
     mod ingest;

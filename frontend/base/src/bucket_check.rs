@@ -10,14 +10,13 @@ mod store;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::cluster_document::{self, BYTES_MAX};
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb, address, location};
 use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
 use carnax_rpc::standby::BucketRole;
-use carnax_rpc::{DescribeCluster, STANDBY_DISK};
+use carnax_rpc::{ClusterStatus, DescribeCluster, STANDBY_DISK};
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -55,7 +54,7 @@ struct Match {
 struct Owner {
     cluster: ClusterId,
     incarnation: Incarnation,
-    /// The role of the bucket. Only the identity has it, from version 0.6 on.
+    /// The role of the bucket. Only the identity has it, and not if an older release wrote it.
     role: Option<BucketRole>,
     /// The disk of the first node, or the mark of a standby. Only the bootstrap document has it.
     #[serde(default)]
@@ -86,8 +85,10 @@ impl BucketCheck {
     pub fn compare_early(self: Arc<Self>) -> impl Future<Output = ()> {
         self.is_comparing_early.send_replace(true);
         async move {
-            // The first upload repeats a comparison that has failed.
-            let _ = self.compare().await;
+            // The first request shares this query. The first upload repeats a comparison that has failed.
+            if let Ok(status) = self.client.confirm_floor().await {
+                let _ = self.compare_with(status).await;
+            }
             self.is_comparing_early.send_replace(false);
         }
     }
@@ -129,7 +130,18 @@ impl BucketCheck {
     /// `Misconfigured` if they disagree. Other errors mean that one of them has not answered.
     pub fn compare(&self) -> BoxFuture<'_, Result<Incarnation, ObjectStoreError>> {
         Box::pin(async move {
-            let (cluster, incarnation) = self.ask_nodes().await?;
+            let status = self.client.query(DescribeCluster {}).await;
+            self.compare_with(&status.map_err(|error| unknown_cluster(&error.to_string()))?).await
+        })
+    }
+
+    fn compare_with<'a>(
+        &'a self,
+        status: &'a ClusterStatus,
+    ) -> BoxFuture<'a, Result<Incarnation, ObjectStoreError>> {
+        Box::pin(async move {
+            let (cluster, incarnation) =
+                status.cluster.zip(status.incarnation).ok_or_else(|| unknown_cluster("not initialized"))?;
             let is_known = self
                 .last_match()
                 .is_some_and(|known| (known.cluster, known.incarnation) == (cluster, incarnation));
@@ -180,7 +192,7 @@ impl BucketCheck {
 
         let marked =
             self.ask_for_mark(unless_at).await.map_err(|problem| unanswered(MARKS, &problem.to_string()))?;
-        let Some(BucketMarked { location, mark: Some(mark) }) = marked else { return Ok(()) };
+        let BucketMarked { location, mark: Some(mark) } = marked else { return Ok(()) };
 
         if self.read_document::<Marks>(MARKS).await?.is_some_and(|found| found.marks.contains(&mark)) {
             *self.known_address() = Some(location);
@@ -194,12 +206,8 @@ impl BucketCheck {
         )))
     }
 
-    /// `None` if the leader has an earlier version.
-    async fn ask_for_mark(&self, unless_at: Option<String>) -> Result<Option<BucketMarked>, Problem> {
-        match self.client.command(MarkBucket { unless_at }).await.map_err(CommandError::into_problem) {
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(None),
-            marked => marked.map(Some),
-        }
+    async fn ask_for_mark(&self, unless_at: Option<String>) -> Result<BucketMarked, Problem> {
+        self.client.command(MarkBucket { unless_at }).await.map_err(CommandError::into_problem)
     }
 
     fn refuse(&self, detail: String) -> ObjectStoreError {
@@ -210,13 +218,6 @@ impl BucketCheck {
             tracing::error!(%error, "refusing to write to the object store");
         }
         error
-    }
-
-    async fn ask_nodes(&self) -> Result<(ClusterId, Incarnation), ObjectStoreError> {
-        let unknown = |reason: &str| unanswered(INCARNATION, &format!("id of the cluster unknown: {reason}"));
-        let status =
-            self.client.query(DescribeCluster {}).await.map_err(|error| unknown(&error.to_string()))?;
-        status.cluster.zip(status.incarnation).ok_or_else(|| unknown("not initialized"))
     }
 
     /// Reads the identity of the bucket. An earlier version has stored the role in the bootstrap document instead.
@@ -249,6 +250,10 @@ impl BucketCheck {
 fn unanswered(key: &str, reason: &str) -> ObjectStoreError {
     let source = Arc::new(std::io::Error::other(reason.to_owned()));
     ObjectStoreError::Unavailable { verb: Verb::Get, key: key.to_owned(), source }
+}
+
+fn unknown_cluster(reason: &str) -> ObjectStoreError {
+    unanswered(INCARNATION, &format!("id of the cluster unknown: {reason}"))
 }
 
 /// Describes a bucket, unless the given cluster runs on it.

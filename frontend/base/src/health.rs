@@ -8,6 +8,7 @@
 //! | no metadata node answers | 503 | closed at once | end | fail at once |
 //! | nodes answer, but no leader | 503 | closed at once | continue | fail at their deadlines |
 //! | the cluster is fenced | 503 | closed at once | end | fail at once |
+//! | the feature level is too low | 503 | closed at once | none | fail at once |
 //!
 //! The frontends of a fenced cluster all withdraw, because the promoted standby takes over. Where event streams end, an HTTP
 //! connection is closed after its next response.
@@ -41,6 +42,8 @@ pub struct Status {
     pub store: Option<Problem>,
     /// Set while the object store is not that of the metadata nodes.
     pub wrong_bucket: Option<Problem>,
+    /// Set while the feature level of the cluster is too low for this frontend.
+    pub below_floor: Option<Problem>,
     /// Set while the cluster is fenced for its standby.
     pub fenced: Option<Problem>,
     /// Whether another frontend can take over the clients, according to the last answer of the metadata leader.
@@ -118,6 +121,11 @@ impl Status {
         self.fenced.as_ref()
     }
 
+    /// The cluster has not finished the previous upgrade.
+    pub fn below_floor(&self) -> Option<&Problem> {
+        self.below_floor.as_ref()
+    }
+
     /// No request should be sent to this frontend.
     pub fn unready(&self) -> Option<&Problem> {
         self.wrong_bucket.as_ref().or(self.nodes_lost()).or(self.cut_off())
@@ -125,7 +133,8 @@ impl Status {
 
     /// Clients should use another frontend, for any reason.
     pub fn withdrawn(&self) -> Option<&Problem> {
-        self.fenced().or(self.leader_lost().or(self.store_lost()).filter(|_| self.others_work))
+        let own_outage = self.leader_lost().or(self.store_lost()).filter(|_| self.others_work);
+        self.fenced().or(self.below_floor()).or(own_outage)
     }
 
     /// Withdrawn because no metadata node answers.

@@ -4,34 +4,35 @@
 //! if it is known. Each attempt has a shorter timeout than the whole call, so that an unresponsive node does not use up
 //! the deadline. The commit feed uses the same node as the queries.
 //!
+//! Below the floor of feature levels, every call fails with `unavailable`, except for the status of a node.
+//!
 //! This module never decides what an error means for an append; `append::commit` does.
 
 mod acls;
 mod commit;
 pub mod feed;
-mod level;
-mod refusal;
-mod released;
+mod floor;
+mod partitions;
 mod routing;
 pub mod schemas;
 pub mod topics;
 mod waiting;
 
-use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{AnyReply, CallError, Channel, EncodedCall};
-use carnax_rpc::{Call, DescribeCluster, NodeProgress};
+use carnax_rpc::{Call, ClusterStatus, DescribeCluster, NodeProgress};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, Stream};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-pub use self::refusal::{described, is_at_limit};
+pub use self::floor::floor_refusal;
 use self::routing::Nodes;
 use self::waiting::Survey;
 use crate::config::CallSettings;
@@ -56,8 +57,8 @@ pub struct MetadataClient {
     pub health: Health,
     nodes: Mutex<Nodes>,
     survey: Mutex<Survey>,
-    /// The highest feature level that a check of names has seen.
-    level_seen: AtomicU32,
+    /// The answer that has confirmed the [`floor`].
+    first_status: OnceCell<ClusterStatus>,
 }
 
 impl MetadataClient {
@@ -78,7 +79,7 @@ impl MetadataClient {
             ));
         }
         let nodes = Mutex::new(Nodes::new(network, addresses)?);
-        Ok(Self { settings, health, nodes, survey: Mutex::default(), level_seen: AtomicU32::new(0) })
+        Ok(Self { settings, health, nodes, survey: Mutex::default(), first_status: OnceCell::new() })
     }
 
     /// Makes later calls use new connections.
@@ -118,6 +119,11 @@ impl MetadataClient {
     fn query_encoded<'a>(&'a self, query: &'a EncodedCall) -> BoxFuture<'a, Result<AnyReply, Problem>> {
         Box::pin(async move {
             let end = Instant::now() + self.settings.deadline;
+            // The status explains why the floor cannot be confirmed.
+            if query.name() != DescribeCluster::NAME {
+                self.confirm_floor_for(query.name(), end).await?;
+            }
+
             let mut retries = Retries::new(self.nodes().configured.len());
             let mut needs_leader = false;
             loop {
@@ -176,6 +182,8 @@ impl MetadataClient {
     ) -> BoxFuture<'a, Result<AnyReply, CommandError>> {
         Box::pin(async move {
             let end = Instant::now() + self.settings.deadline;
+            self.confirm_floor_for(command.name(), end).await?;
+
             let mut retries = Retries::new(self.nodes().configured.len());
             loop {
                 let error = match self.try_at_responsive_node(command, end).await {
@@ -245,6 +253,8 @@ impl MetadataClient {
         attempt: impl Fn(Duration) -> F,
     ) -> Result<T, CommandError> {
         let end = Instant::now() + self.settings.deadline;
+        self.confirm_floor_for(call, end).await?;
+
         let mut retries = Retries::new(self.nodes().configured.len());
         // The error of the last attempt that may have taken effect.
         let mut unknown = None;
@@ -299,6 +309,8 @@ impl MetadataClient {
         &self,
         exchange: impl FnOnce(Channel) -> F,
     ) -> Result<T, CallError> {
+        self.confirm_floor_for(DescribeCluster::NAME, Instant::now() + self.settings.try_timeout).await?;
+
         let (index, node) = self.command_node();
         self.learn(index, &node, exchange(node.clone()).await)
     }
@@ -464,9 +476,14 @@ fn not_done_in_time(call: &str, error: CallError) -> Problem {
 
 fn describe_refusal(error: CallError) -> CallError {
     match error {
-        CallError::Refused(problem) => CallError::Refused(described(problem)),
+        CallError::Refused(problem) => CallError::Refused(problem.described()),
         error => error,
     }
+}
+
+/// Whether the state has no room for a command.
+pub fn is_at_limit(problem: &Problem) -> bool {
+    matches!(problem.reason(), Some(Reason::LimitReached | Reason::ShareUsedUp))
 }
 
 /// Whether an error is caused by the state of the node, so that another node may succeed.

@@ -26,12 +26,11 @@ use super::append_timing::SERVER_TIMING;
 
 const METHODS: &str = "GET, POST, PUT, PATCH, DELETE";
 /// The response headers that pages can read, besides those that browsers always show.
-const EXPOSED: [&str; 11] = [
+const EXPOSED: [&str; 10] = [
     header::REQUEST_ID,
     header::BACKUP,
     header::TOPIC_ID,
     header::PARTITION,
-    carnax_frontend_log::fetch::keyed::WARNING_HEADER,
     header::NEXT_OFFSET,
     header::HIGH_WATERMARK,
     header::LOG_START_OFFSET,

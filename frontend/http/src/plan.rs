@@ -73,15 +73,7 @@ impl Mode {
     }
 
     pub(crate) async fn check(&self, command: CheckCommand) -> Result<(), Problem> {
-        check_command(&self.services, command).await
-    }
-}
-
-/// Fails if the state machine would refuse a command. Nodes up to version 0.6 cannot tell.
-pub(crate) async fn check_command(services: &Services, command: CheckCommand) -> Result<(), Problem> {
-    match services.client.query(command).await {
-        Err(problem) if problem.code != ErrorCode::RouteNotFound => Err(problem),
-        _ => Ok(()),
+        self.services.client.query(command).await.map(drop)
     }
 }
 

@@ -100,10 +100,7 @@ pub(crate) struct FetchKeyResponse {
     records: Vec<Record>,
     /// The partition of the key.
     partition: u32,
-    /// Below feature level 16: present if the response has no value, and the other partitions were not searched completely.
-    warning: Option<String>,
-    /// With `at=latest` and without `partition`: the offsets of other partitions that may have a value of the key. Absent
-    /// below feature level 16, where all may have one.
+    /// With `at=latest` and without `partition`: the offsets of other partitions that may have a value of the key.
     other_partitions: Option<Vec<OtherPartition>>,
     /// With `other_partitions`: the records of the key's partition from this offset on are newer than all of theirs.
     newest_from: Option<Offset>,

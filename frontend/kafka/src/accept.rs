@@ -6,7 +6,6 @@ use std::time::Duration;
 use carnax_frontend_base::access::Evidence;
 use carnax_platform::network::Listener;
 use carnax_platform::timeout_stream::TimeoutStream;
-use carnax_rpc::level;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -47,14 +46,7 @@ pub fn serve(
                 accept(&Arc::new(server), listener, &permits, &connections).await;
             }
         };
-        let upgraded =
-            closing.run_until_cancelled(server.services.client.wait_for_level(level::TRANSACTIONS));
-        tokio::join!(
-            announcing,
-            upgraded,
-            accept(&server, listener, &permits, &connections),
-            accept_external
-        );
+        tokio::join!(announcing, accept(&server, listener, &permits, &connections), accept_external);
         connections.close();
         let drain = server.services.settings.http.drain;
         if tokio::time::timeout(drain, connections.wait()).await.is_err() {

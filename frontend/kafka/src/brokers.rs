@@ -102,8 +102,9 @@ impl Brokers {
     pub(crate) async fn dismissed(&self) {
         loop {
             self.health.when(Status::withdrawn).await;
-            // Without a metadata leader or behind a fence, the frontend can describe neither topics nor the current brokers.
-            let is_useless = self.health.when(|status| status.leader_lost().or(status.fenced()));
+            // Without a metadata leader, behind a fence or below the floor, the frontend can describe neither topics nor the current brokers.
+            let is_useless =
+                self.health.when(|status| status.leader_lost().or(status.fenced()).or(status.below_floor()));
             let _ = timeout(WITHDRAWN_CONNECTION_TIME, is_useless).await;
             if self.health.get(Status::withdrawn).is_some() {
                 return;
@@ -172,7 +173,7 @@ impl Brokers {
         let ranks = self.current().and_then(|list| list.ranks());
         let broker = Some(BrokerState { address, zone, leaving: is_leaving, load: Some(load), ranks });
         let report = ReportFrontend { process: self.process, health: None, broker, outcomes: None };
-        let report = client.report_frontend(report);
+        let report = client.idempotent_command(report);
         let reply = timeout(ANNOUNCE_TIMEOUT, report.map_ok(|reported| reported.brokers)).await;
         // Behind a load balancer, the address stays with the other processes.
         let is_own = |other: &LiveFrontend| other.address == self.own.address;
@@ -180,8 +181,6 @@ impl Brokers {
             is_leaving && !matches!(&reply, Ok(Ok(Some(report))) if report.live.frontends.iter().any(is_own));
         let (frontends, ranks) = match reply {
             Ok(Ok(Some(report))) => self.known.lock().unwrap_or_else(PoisonError::into_inner).update(report),
-            // The metadata nodes have an earlier version.
-            Ok(Ok(None)) => (Vec::new(), None),
             failed => {
                 tracing::debug!(?failed, "failed to announce frontend to the metadata leader");
                 if self.list.borrow().is_none() {

@@ -109,7 +109,7 @@ async fn exchange(
     let written = tokio::select! {
         biased;
         () = server.brokers.dismissed() => {
-            let reason = "frontend withdrawn: object store or metadata nodes unreachable";
+            let reason = "frontend withdrawn: object store or metadata nodes unusable, see /readyz";
             return server.client_log.warn(CLOSED, peer, state.client(), &reason);
         }
         () = state.awaited_offsets.overdue(&server.services.client) => {

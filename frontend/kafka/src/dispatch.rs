@@ -280,8 +280,7 @@ impl<'a> Call<'a> {
         if stays {
             self.deferred_close.enable();
         }
-        let mut response =
-            coordinator::find(server, caller, client.id, last_referral, envelope.version, request).await;
+        let mut response = coordinator::find(server, caller, client.id, last_referral, request).await;
         for found in response.coordinators.iter_mut().filter(|found| stays && found.error == KafkaError::None)
         {
             coordinator::keep_on_connection(server, self.transaction_numbers, found).await;

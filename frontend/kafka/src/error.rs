@@ -134,10 +134,7 @@ pub(crate) fn transaction(code: ErrorCode, api: ApiKey, version: i16) -> KafkaEr
         _ => (version >= 2, version >= 4),
     };
     match code {
-        // Without the feature level, only this error makes all clients stop at once.
-        ErrorCode::Forbidden | ErrorCode::Unauthenticated | ErrorCode::FeatureLevelTooLow => {
-            KafkaError::TransactionalIdAuthorizationFailed
-        }
+        ErrorCode::Forbidden | ErrorCode::Unauthenticated => KafkaError::TransactionalIdAuthorizationFailed,
         ErrorCode::Fenced if has_fenced => KafkaError::ProducerFenced,
         ErrorCode::Fenced => KafkaError::InvalidProducerEpoch,
         ErrorCode::TransactionNotFound => KafkaError::InvalidProducerIdMapping,

@@ -21,7 +21,6 @@ mod awaited_offsets;
 mod broker;
 mod brokers;
 mod client;
-mod cluster;
 mod connection;
 mod connection_state;
 mod deferred_close;

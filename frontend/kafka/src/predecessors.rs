@@ -1,7 +1,7 @@
 //! Finds the unacknowledged predecessor of each batch of an idempotent producer, from the batches of its connection.
 //!
-//! The metadata nodes store a batch only directly after its predecessor. The source of a mirror does not check that, and
-//! neither do nodes below feature level 16. The connection then waits for the result of the predecessor itself.
+//! The metadata nodes store a batch only directly after its predecessor. The source of a mirror does not check that, so
+//! the connection then waits for the result of the predecessor itself.
 //!
 //! Design: `docs/dev/design/kafka-producers.md`.
 
@@ -9,23 +9,18 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use carnax_core::hash::mix;
-use carnax_core::id::TopicId;
 use carnax_core::offset::Offset;
 use carnax_core::record::BatchHeader;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::{Predecessor, SentBatch};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
-use tokio::time::Instant;
 
 /// Pairs of a producer and a partition that a connection remembers.
 const PARTITIONS_MAX: usize = 10_000;
 /// The libraries that send batches to a new leader while earlier ones are in flight to the former one.
 const SENDING_AHEAD: [&str; 2] = ["apache-kafka-java", "kafka-python"];
-/// For this time after they have stored a batch, nodes below level 16 accept only the next one.
-const SEQUENCE_KNOWN_TIME: Duration = Duration::from_secs(30);
 
 /// The last batch of each producer and partition on one connection.
 #[derive(Debug, Default)]
@@ -68,8 +63,6 @@ struct Table {
 struct LastBatch {
     sent: SentBatch,
     number: u64,
-    /// Where and when a batch of this key was last stored, unless one has failed since.
-    stored: Option<(TopicId, Instant)>,
     /// The offset with which the next retry confirms that the producer goes back.
     refused_restart: Option<Offset>,
 }
@@ -81,7 +74,7 @@ impl Predecessors {
     }
 
     /// Notes a batch, if its producer is idempotent. Must be called for the batches of a connection in their order.
-    pub(crate) async fn note(&self, batch: Arrival<'_>, nodes_check: bool) -> Option<NotedBatch> {
+    pub(crate) async fn note(&self, batch: Arrival<'_>) -> Option<NotedBatch> {
         let (header, _) =
             BatchHeader::peek(batch.records).ok().filter(|(header, _)| header.producer_id >= 0)?;
         let sent = SentBatch {
@@ -95,8 +88,7 @@ impl Predecessors {
         (batch.name, batch.partition, header.producer_id).hash(&mut hasher);
         let key = hasher.finish();
 
-        let must_wait =
-            batch.topic.is_some_and(|topic| self.table().must_wait(key, &sent, topic, nodes_check));
+        let must_wait = batch.topic.is_some_and(|topic| self.table().must_wait(key, &sent, topic));
         if must_wait {
             drop(self.pending.write().await);
         }
@@ -118,11 +110,9 @@ impl Predecessors {
         }
     }
 
-    /// `stored_in` is the topic of this cluster, if the batch was new there.
-    pub(crate) fn note_result(&self, batch: &NotedBatch, is_acknowledged: bool, stored_in: Option<TopicId>) {
+    pub(crate) fn note_result(&self, batch: &NotedBatch, is_acknowledged: bool) {
         if let Some(last) = self.table().last.get_mut(&batch.key) {
             last.sent.is_acknowledged |= is_acknowledged && last.number == batch.number;
-            last.stored = stored_in.map(|topic| (topic, Instant::now()));
         }
     }
 
@@ -140,17 +130,13 @@ impl Predecessors {
 
 impl Table {
     /// Whether a batch could be stored although an earlier one of this connection fails.
-    fn must_wait(&self, key: u64, sent: &SentBatch, topic: &Topic, nodes_check: bool) -> bool {
+    fn must_wait(&self, key: u64, sent: &SentBatch, topic: &Topic) -> bool {
         let is_forwarded = topic.mirror.as_ref().is_some_and(|mirror| !mirror.phase.is_promoted());
-        if nodes_check && !is_forwarded {
+        if !is_forwarded {
             return false;
         }
 
-        self.last.get(&key).is_some_and(|last| {
-            let is_known =
-                last.stored.is_some_and(|(id, at)| id == topic.id && at.elapsed() < SEQUENCE_KNOWN_TIME);
-            sent.is_after(&last.sent) && !last.sent.is_acknowledged && !is_known
-        })
+        self.last.get(&key).is_some_and(|last| sent.is_after(&last.sent) && !last.sent.is_acknowledged)
     }
 
     fn add(&mut self, key: u64, sent: SentBatch, has_waited: bool) -> NotedBatch {
@@ -163,11 +149,10 @@ impl Table {
         let mut refused_restart = last.and_then(|last| last.refused_restart);
         let predecessor = predecessor.map(|predecessor| predecessor.confirming(&mut refused_restart));
 
-        let stored = last.and_then(|last| last.stored);
         if last.is_none() {
             self.make_room();
         }
-        self.last.insert(key, LastBatch { sent, number: self.batches, stored, refused_restart });
+        self.last.insert(key, LastBatch { sent, number: self.batches, refused_restart });
         NotedBatch { key, number: self.batches, predecessor, sends_ahead: self.sends_ahead }
     }
 

@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use super::broker::AdvertisedAddress;
 use super::brokers::Brokers;
 use super::client::log::ClientLog;
-use super::cluster::{Cluster, Known};
 use super::engines::Engines;
 use super::hand_over::HandOver;
 use super::memory::HandlingMemory;
@@ -48,7 +47,6 @@ pub struct KafkaServer {
     pub(crate) client_log: ClientLog,
     /// Refusals at a limit of the cluster, by the name of the API.
     limit_log: LogRate<String>,
-    pub(crate) cluster: Cluster,
     pub(crate) hand_over: HandOver,
     pub(crate) shutdown: Shutdown,
 }
@@ -108,7 +106,6 @@ impl KafkaServer {
             waiting_producers: WaitingProducers::default(),
             client_log: ClientLog::default(),
             limit_log: LogRate::default(),
-            cluster: Cluster::default(),
             hand_over: HandOver::new(&shutdown.closing),
             shutdown,
         }
@@ -129,15 +126,15 @@ impl KafkaServer {
             waiting_producers: self.waiting_producers.clone(),
             client_log: ClientLog::default(),
             limit_log: LogRate::default(),
-            cluster: Cluster::default(),
             hand_over: HandOver::new(&self.shutdown.closing),
             shutdown: self.shutdown.clone(),
         }
     }
 
-    /// What is known about the cluster.
-    pub(crate) async fn cluster(&self) -> Known {
-        self.cluster.get(&self.services.client, &*self.services.clock).await
+    /// The id of the cluster, for clients that compare it; `None` until a metadata node has reported it.
+    pub(crate) async fn cluster_id(&self) -> Option<String> {
+        let status = self.services.client.confirm_floor().await.ok()?;
+        status.cluster.map(|id| id.to_string())
     }
 
     /// Random bits for a member id.

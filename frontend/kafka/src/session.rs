@@ -15,14 +15,12 @@ use carnax_frontend_base::health::requests::note_problem;
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_kafka::frame::{self, Request, RequestStart};
 use carnax_kafka::message::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse, Feature};
-use carnax_kafka::message::group_offsets::OFFSET_TOPIC_IDS_VERSION;
 use carnax_kafka::message::produce::ProduceRequest;
 use carnax_kafka::message::sasl::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use carnax_kafka::message::{Message, TOPIC_IDS_VERSION, Throttled};
+use carnax_kafka::message::{Message, Throttled};
 use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
-use carnax_rpc::level::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS, QUEUES, TRANSACTIONS};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::client::log::LOGIN_FAILED;
@@ -45,8 +43,10 @@ use super::memory::Reservation;
 use super::reply::{EncodedResponse, Envelope, Reply};
 use super::server::KafkaServer;
 
-/// The features of a cluster with [`TRANSACTIONS`]. With this one, producers get a new epoch for each transaction.
+/// With this feature, producers get a new epoch for each transaction.
 const FEATURES: &[Feature] = &[Feature { name: "transaction.version", level: 2 }];
+/// Clients keep the features with the highest epoch, so it must grow when they change.
+const FEATURES_EPOCH: i64 = 12;
 
 /// A client and its authentication.
 #[derive(Debug)]
@@ -79,8 +79,6 @@ pub(crate) enum CloseReason {
     Unknown { api_key: i16, version: i16 },
     #[error("unsupported request: {} version {version}, supported {} to {}", .api.name(), .api.first_version(), .api.last_version())]
     Unsupported { api: ApiKey, version: i16 },
-    #[error("unsupported request: {} needs a higher feature level of the cluster", .0.name())]
-    LevelTooLow(ApiKey),
     #[error("invalid {api} request: {error}")]
     Invalid { api: &'static str, error: DecodeError },
     #[error("{0}")]
@@ -162,10 +160,7 @@ impl Session {
             return self.log_in_without_headers(&rest).await.map(Reply::Complete);
         };
         self.state.client.get_or_init(|| frame::client_id(rest.clone()).unwrap_or_default());
-        let Some(api) = start.supported() else { return self.unsupported(start).await };
-        if level_of(api) > 0 && !self.server.cluster().await.may_have_level(level_of(api)) {
-            return Err(CloseReason::LevelTooLow(api));
-        }
+        let Some(api) = start.supported() else { return unsupported(start) };
         self.server.services.metrics.kafka.requests.with_label_values(&[api.name()]).inc();
         let invalid = |error| CloseReason::Invalid { api: api.name(), error };
         let request = Request::parse(start, api, rest).map_err(invalid)?;
@@ -182,7 +177,7 @@ impl Session {
                 if self.lanes.software.is_librdkafka() {
                     self.last_commits.expect_repeats(self.server.services.clock.monotonic());
                 }
-                Reply::Complete(envelope.reply(&self.api_versions(KafkaError::None).await))
+                Reply::Complete(envelope.reply(&api_versions(KafkaError::None)))
             }
             Route::SaslHandshake => {
                 let request = SaslHandshakeRequest::decode(body).map_err(invalid)?;
@@ -371,64 +366,29 @@ impl Session {
             }
         }))
     }
-
-    /// Clients that are newer than this server learn the supported versions from a response of version 0.
-    async fn unsupported(&self, start: RequestStart) -> Result<Reply, CloseReason> {
-        let RequestStart { api_key, version, correlation_id } = start;
-        if api_key != ApiKey::ApiVersions.key() {
-            return Err(match ApiKey::from_key(api_key) {
-                Some(api) => CloseReason::Unsupported { api, version },
-                None => CloseReason::Unknown { api_key, version },
-            });
-        }
-        let envelope = Envelope { api: ApiKey::ApiVersions, version: 0, correlation_id };
-        Ok(Reply::Complete(envelope.reply(&self.api_versions(KafkaError::UnsupportedVersion).await)))
-    }
-
-    /// The APIs that the cluster supports, as far as known. A client that needs another one reports which.
-    async fn api_versions(&self, error: KafkaError) -> ApiVersionsResponse {
-        let cluster = self.server.cluster().await;
-        let is_offered = |api: &&ApiKey| cluster.may_have_level(level_of(**api));
-        let api = |api: &ApiKey| ApiVersion {
-            api_key: api.key(),
-            min_version: api.first_version(),
-            max_version: match api {
-                // Metadata nodes find topics by id since this level.
-                ApiKey::Produce | ApiKey::Fetch if !cluster.may_have_level(CONSUMER_PROTOCOL) => {
-                    TOPIC_IDS_VERSION - 1
-                }
-                ApiKey::OffsetCommit | ApiKey::OffsetFetch if !cluster.may_have_level(CONSUMER_PROTOCOL) => {
-                    OFFSET_TOPIC_IDS_VERSION - 1
-                }
-                _ => api.last_version(),
-            },
-        };
-        let api_keys = ApiKey::ALL.iter().filter(is_offered).map(api).collect();
-        let features = if cluster.has_level(TRANSACTIONS) { FEATURES.to_vec() } else { Vec::new() };
-        ApiVersionsResponse { error, api_keys, features, features_epoch: TRANSACTIONS.into() }
-    }
 }
 
-/// The [feature level](super::cluster) that an API needs; 0 for any.
-fn level_of(api: ApiKey) -> u32 {
-    use ApiKey::{
-        ConsumerGroupDescribe, ConsumerGroupHeartbeat, DeleteGroups, DescribeGroups, FindCoordinator,
-        Heartbeat, InitProducerId, JoinGroup, LeaveGroup, ListGroups, OffsetCommit, OffsetDelete,
-        OffsetFetch, SyncGroup,
-    };
-    match api {
-        ConsumerGroupDescribe | ConsumerGroupHeartbeat => CONSUMER_PROTOCOL,
-        DeleteGroups | DescribeGroups | FindCoordinator | Heartbeat | InitProducerId | JoinGroup
-        | LeaveGroup | ListGroups | OffsetCommit | OffsetDelete | OffsetFetch | SyncGroup => {
-            PRODUCERS_AND_GROUPS
-        }
-        ApiKey::ShareGroupHeartbeat
-        | ApiKey::ShareGroupDescribe
-        | ApiKey::ShareFetch
-        | ApiKey::ShareAcknowledge
-        | ApiKey::DescribeShareGroupOffsets
-        | ApiKey::AlterShareGroupOffsets
-        | ApiKey::DeleteShareGroupOffsets => QUEUES,
-        _ => 0,
+/// Clients that are newer than this server learn the supported versions from a response of version 0.
+fn unsupported(
+    RequestStart { api_key, version, correlation_id }: RequestStart,
+) -> Result<Reply, CloseReason> {
+    if api_key != ApiKey::ApiVersions.key() {
+        return Err(match ApiKey::from_key(api_key) {
+            Some(api) => CloseReason::Unsupported { api, version },
+            None => CloseReason::Unknown { api_key, version },
+        });
     }
+
+    let envelope = Envelope { api: ApiKey::ApiVersions, version: 0, correlation_id };
+    Ok(Reply::Complete(envelope.reply(&api_versions(KafkaError::UnsupportedVersion))))
+}
+
+fn api_versions(error: KafkaError) -> ApiVersionsResponse {
+    let versions = |api: &ApiKey| ApiVersion {
+        api_key: api.key(),
+        min_version: api.first_version(),
+        max_version: api.last_version(),
+    };
+    let api_keys = ApiKey::ALL.iter().map(versions).collect();
+    ApiVersionsResponse { error, api_keys, features: FEATURES.to_vec(), features_epoch: FEATURES_EPOCH }
 }

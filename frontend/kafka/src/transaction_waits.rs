@@ -27,7 +27,7 @@ use std::time::Duration;
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::MetadataClient;
-use carnax_rpc::{Call, EXTENDED_TRANSACTIONS_MAX, ExtendTransactions, TransactionWaits, level};
+use carnax_rpc::{Call, EXTENDED_TRANSACTIONS_MAX, ExtendTransactions, TransactionWaits};
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::producer::SmallBatches;
@@ -39,8 +39,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_OVERLAP: Duration = LONG_SILENCE;
 /// How long a wait is kept after its end if reports fail.
 const UNREPORTED_MAX: Duration = Duration::from_secs(5 * 60);
-/// The time between two queries while the feature level is too low.
-const LEVEL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The transactional producers that wait for this frontend, or have recently.
 #[derive(Debug, Clone, Default)]
@@ -94,11 +92,7 @@ impl WaitingProducers {
 
             let started = Instant::now();
             match self.report(client).await {
-                Ok(true) => self.forget_older(REPORT_OVERLAP, started),
-                Ok(false) => {
-                    self.forget_older(Duration::ZERO, started);
-                    sleep(LEVEL_INTERVAL).await;
-                }
+                Ok(()) => self.forget_older(REPORT_OVERLAP, started),
                 Err(problem) => {
                     tracing::debug!(%problem, "failed to report the waits of transactions, retrying");
                     self.forget_older(UNREPORTED_MAX, started);
@@ -107,15 +101,11 @@ impl WaitingProducers {
         }
     }
 
-    /// Returns false if the feature level of the cluster is too low.
-    async fn report(&self, client: &MetadataClient) -> Result<bool, Problem> {
+    async fn report(&self, client: &MetadataClient) -> Result<(), Problem> {
         let mut after = Bound::Unbounded;
         loop {
             let ids = self.ids_with_waits(after);
-            let Some(last) = ids.last() else { return Ok(true) };
-            if !client.has_level(level::TRANSACTION_WAITS).await? {
-                return Ok(false);
-            }
+            let Some(last) = ids.last() else { return Ok(()) };
 
             // Each attempt has the ages of its own time.
             let attempt = |timeout| client.try_command(self.command(&ids), timeout);

@@ -11,8 +11,8 @@ use std::io::Write;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use carnax_core::http::{ClusterStatus, DiskUsage};
 use carnax_core::id::NodeId;
-use carnax_core::metadata::{ClusterStatus, DiskUsage};
 use carnax_core::time::Timestamp;
 use lambda_http::Error;
 use serde::Deserialize;

@@ -23,7 +23,6 @@ mod key_scan;
 pub mod key_search;
 pub mod keyed;
 pub mod memory;
-pub mod newest;
 pub mod pages;
 pub(crate) mod partitions;
 mod plan;

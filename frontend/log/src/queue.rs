@@ -170,7 +170,7 @@ impl QueueEngine {
 /// Names the queue in the refusal for a missing one.
 pub fn named(queue: &GroupName, problem: Problem) -> Problem {
     match problem.code {
-        ErrorCode::QueueNotFound => Problem { detail: format!("queue {queue} not found"), ..problem },
+        ErrorCode::QueueNotFound => problem.with_detail(format!("queue {queue} not found")),
         _ => problem.described(),
     }
 }

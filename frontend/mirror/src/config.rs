@@ -1,12 +1,9 @@
 //! The configuration of a source topic, as entries of Carnax.
 
-use carnax_core::topic::{
-    ConfigEntries, IgnoredEntry, MAX_COMPACTION_LAG, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX,
-    nearest_entries,
-};
+use carnax_core::topic::{ConfigEntries, MAX_COMPACTION_LAG, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 use carnax_kafka::client::cluster::ConfigEntry;
-use carnax_rpc::TopicConfig;
 use carnax_rpc::mirror::ORIGIN;
+use carnax_rpc::{IgnoredEntry, TopicConfig, nearest_entries};
 
 const SET_FOR_TOPIC: i8 = 1;
 /// Kafka 3's limit of timestamps in both directions.

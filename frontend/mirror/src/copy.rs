@@ -332,7 +332,7 @@ impl<'a> Copier<'a> {
                     .values_mut()
                     .for_each(|lane| lane.waiting.retain(|waiting| waiting.index != cursor.index));
                 let detail = format!("failed to append to {}: {}", cursor.position.topic, problem.detail);
-                self.park(cursor.index, Obstacle::Failure(Problem { detail, ..problem }));
+                self.park(cursor.index, Obstacle::Failure(problem.with_detail(detail)));
             }
         }
     }

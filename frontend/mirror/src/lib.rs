@@ -38,13 +38,13 @@ use carnax_rpc::mirror::{
     CHANGES_MAX, ChangeMirror, ListMirroredTopics, ListMirrors, MirrorChange, MirrorId, MirrorList,
     MirrorStatus, TopicChange, TopicStatus,
 };
-use carnax_rpc::{Call, MessageRange, level};
+use carnax_rpc::{Call, MessageRange};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub use self::applications::Groups;
-use carnax_frontend_base::metadata_client::{CommandError, MetadataClient, described};
+use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_frontend_log::append::Accept;
 
 use self::copy::Memory;
@@ -86,12 +86,7 @@ impl Mirrors {
     }
 
     pub fn list(&self) -> BoxFuture<'_, Result<MirrorList, Problem>> {
-        Box::pin(async move {
-            if !self.client.has_level(level::MIRRORS).await? {
-                return Ok(MirrorList { mirrors: Vec::new(), log_time: Timestamp::EPOCH });
-            }
-            self.ask_leader(ListMirrors {}).await
-        })
+        Box::pin(self.ask_leader(ListMirrors {}))
     }
 
     /// A mirror, and the log time.
@@ -153,7 +148,7 @@ impl Mirrors {
         for changes in changes.commands {
             let changed =
                 self.ask_leader(ChangeMirror { change: MirrorChange::Topics(mirror, changes) }).await?;
-            refused.extend(changed.refused.into_iter().map(|(id, problem)| (id, described(problem))));
+            refused.extend(changed.refused.into_iter().map(|(id, problem)| (id, problem.described())));
         }
         Ok(refused)
     }

@@ -136,7 +136,7 @@ impl Monitor {
     async fn report(&self, report: ReportFrontend) -> Option<bool> {
         loop {
             let sent = self.services.clock.wall();
-            match self.services.client.report_frontend(report.clone()).await {
+            match self.services.client.idempotent_command(report.clone()).await.map_err(Problem::from) {
                 Ok(reported) => {
                     self.set_fenced(None);
                     self.set_requests_fail(reported.requests_fail);
@@ -149,6 +149,8 @@ impl Monitor {
                     self.set_fenced(Some(&problem));
                     return None;
                 }
+                // The leader has answered. The next report asks for the level again.
+                Err(_) if self.services.health.get(Status::below_floor).is_some() => return None,
                 Err(problem) if is_node_error(problem.code) => sleep(RETRY_DELAY).await,
                 // A refusal does not say that this frontend is the last one.
                 Err(_) => return Some(true),

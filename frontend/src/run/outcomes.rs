@@ -35,7 +35,7 @@ impl Frontend {
             // Without the other parts, it takes over no clients, and needs no identity.
             let report = ReportFrontend { process: 0, health: None, broker: None, outcomes };
             let reported =
-                tokio::time::timeout(REPORT_TIMEOUT, self.services.client.report_frontend(report)).await;
+                tokio::time::timeout(REPORT_TIMEOUT, self.services.client.idempotent_command(report)).await;
             if !matches!(reported, Ok(Ok(_))) {
                 tracing::debug!("failed to report the outcomes of requests");
             }

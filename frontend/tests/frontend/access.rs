@@ -381,23 +381,3 @@ async fn idempotency_keys_are_separate_for_each_token() {
     assert_eq!(offsets, [0, 0, 1, 1]);
     frontend.stop().await;
 }
-
-/// During a rolling upgrade, older metadata nodes do not support tokens: access on loopback addresses stays open unless
-/// the frontend is configured to require tokens.
-#[tokio::test(start_paused = true)]
-async fn a_frontend_works_with_metadata_nodes_that_do_not_support_tokens() {
-    for (rule, is_open) in [(None, true), (Some(carnax_frontend::AccessRule::Tokens), false)] {
-        let frontend = start_with(|settings| settings.access = rule).await;
-        frontend.metadata.disable_tokens();
-        let anonymous = frontend.get("/v1/topics").await;
-        let token = format!("Bearer carnax_ops_{}", "0".repeat(52));
-        let shown = frontend.call("GET", "/v1/topics", &[("authorization", &token)], "").await;
-        shown.problem("unauthenticated");
-        if is_open {
-            assert_eq!(anonymous.status, StatusCode::OK, "{anonymous:?}");
-        } else {
-            anonymous.problem("unauthenticated");
-        }
-        frontend.stop().await;
-    }
-}

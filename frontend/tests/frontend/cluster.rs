@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex};
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId};
 use carnax_core::time::Timestamp;
 use carnax_platform::rpc::{Router, serve};
-use carnax_rpc::concern::{Concern, DescribeNodeHealth, Kind, NodeHealth};
+use carnax_rpc::concern::{Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth};
 use carnax_rpc::{
-    CheckpointState, ClusterStatus, DescribeCluster, NodeRole, NodeStatus, StateCheckpoint, StateChecksum,
+    CheckpointState, ClusterSettings, ClusterStatus, DescribeCluster, FindToken, NodeRole, NodeStatus,
+    StateCheckpoint, StateChecksum, TokenFound, level,
 };
 use http::StatusCode;
 
@@ -31,6 +32,15 @@ impl Statuses {
 }
 
 async fn serve_node(node: u64, statuses: Statuses) -> String {
+    let of_leader = statuses.clone();
+    let concerns = move |_: ListConcerns| {
+        let overdue = ClusterSettings::default().health_overdue;
+        let concerns = Concern::of_status(&of_leader.0.lock().unwrap()[&2], overdue);
+        async move { Ok(ConcernList { concerns, standby: None }) }
+    };
+    let tokens = |_: FindToken| async {
+        Ok(TokenFound { token: None, count: 0, log_time: Timestamp::EPOCH, revision: None })
+    };
     let describe = move |_: DescribeCluster| {
         let status = statuses.0.lock().unwrap()[&node].clone();
         async move { Ok(status) }
@@ -42,7 +52,8 @@ async fn serve_node(node: u64, statuses: Statuses) -> String {
         Ok(NodeHealth { applied: ENTRY, wall: None, concerns, unreached: Vec::new() })
     };
     let (listener, address) = network::listen().await;
-    tokio::spawn(serve(listener, Router::new().unary(describe).unary(checkpoint).unary(health), pending()));
+    let router = Router::new().unary(describe).unary(checkpoint).unary(health).unary(concerns).unary(tokens);
+    tokio::spawn(serve(listener, router, pending()));
     address
 }
 
@@ -64,7 +75,7 @@ async fn start() -> (Statuses, Frontend) {
             role: NodeRole::Voter,
             matched: None,
             last_heard_millis: None,
-            feature_level_max: Some(6),
+            feature_level_max: Some(level::CURRENT),
             disk: None,
         });
     }
@@ -83,8 +94,8 @@ async fn start() -> (Statuses, Frontend) {
         slices: 0,
         segments: 0,
         disk_full: false,
-        feature_level: Some(6),
-        feature_level_max: Some(6),
+        feature_level: Some(level::CURRENT),
+        feature_level_max: Some(level::CURRENT),
         checksums: Some(Vec::new()),
         slices_max: Some(1_000),
         backup_waiting_seconds: None,
@@ -110,7 +121,7 @@ async fn the_status_of_the_leader_counts_not_that_of_a_disconnected_node() {
 
     statuses.change(2, |status| status.feature_level = None);
     frontend.get("/readyz").await.problem("unavailable");
-    statuses.change(2, |status| status.feature_level = Some(6));
+    statuses.change(2, |status| status.feature_level = Some(level::CURRENT));
 
     // The supposed leader reports that it is none.
     statuses.change(1, |status| status.leader = Some(NodeId(2)));
@@ -187,7 +198,7 @@ async fn different_states_make_the_cluster_unhealthy_and_a_possible_upgrade_is_a
     };
     set_checksum(1, "aa");
     set_checksum(2, "aa");
-    // A node of an earlier version reports no checksums.
+    // A node that reports no checksums differs from none.
     statuses.change(3, |status| status.checksums = None);
     let cluster = frontend.get("/v1/cluster?checksums=true").await.json();
     assert_eq!(
@@ -205,8 +216,4 @@ async fn different_states_make_the_cluster_unhealthy_and_a_possible_upgrade_is_a
 
     let cluster = frontend.get("/v1/cluster").await.json();
     assert!(cluster.get("states").is_none() && cluster.get("notices").is_none(), "{cluster}");
-    statuses.change(2, |status| status.feature_level = Some(5));
-    let cluster = frontend.get("/v1/cluster").await.json();
-    assert_eq!(cluster["healthy"], true, "{cluster}");
-    assert!(cluster["notices"][0].as_str().unwrap().contains("`carnax cluster upgrade`"), "{cluster}");
 }

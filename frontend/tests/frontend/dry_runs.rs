@@ -196,7 +196,7 @@ async fn each_form_of_a_dry_run_counts_and_changes_nothing() {
         ("POST", "/v1/tables/t/rebuild".to_owned(), &none, "rows", 0),
         ("POST", "/v1/tables/t/skip-damaged".to_owned(), &none, "records", 0),
         ("DELETE", "/registry/subjects/s".to_owned(), &none, "versions", 1),
-        // Released SDKs ask this before their two requests.
+        // The SDKs of version 0.7 ask this before their two requests.
         ("DELETE", "/registry/subjects/s?permanent=true".to_owned(), &none, "versions", 1),
         ("DELETE", "/registry/subjects/s/versions/1".to_owned(), &none, "versions", 1),
     ];

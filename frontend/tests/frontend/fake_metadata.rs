@@ -16,7 +16,7 @@ mod transactions;
 
 use std::collections::VecDeque;
 use std::future::{Ready, pending, ready};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -27,14 +27,15 @@ use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::MergePlanner;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, answer};
 use carnax_platform::rpc::{Router, serve};
+use carnax_rpc::acl::ListDisabled;
 use carnax_rpc::mirror::{ListMirrors, MirrorList};
 use carnax_rpc::{
-    AfterReport, AlterSettings, AlterToken, AlterTopic, AlterUsers, ChangeAcls, CommitOffsets,
-    CreateScramToken, CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeSettings,
-    DescribeUsage, FetchPlan, FetchPlans, FindToken, FinishCompaction, ForgetDead, Heartbeat, JoinGroup,
-    LeaveGroup, MemberAssignment, OpenSession, PlanFetch, PlanFetches, PurgeTopic, PutWakeup,
-    RaiseProducerEpoch, ReplaceByPage, ReplaceSlices, ReportJob, ReportUsage, RevokeToken, SetFencingToken,
-    TokenFound, TopicDescription, TouchToken, TrimPartition, UndeleteTopic, UsageMonth,
+    AfterReport, AlterSettings, AlterToken, AlterTopic, AlterUsers, ChangeAcls, CommitOffsets, CreateToken,
+    CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeSettings, DescribeUsage, FetchPlan,
+    FetchPlans, FindToken, FinishCompaction, ForgetDead, Heartbeat, JoinGroup, LeaveGroup, MemberAssignment,
+    OpenSession, PlanFetch, PlanFetches, PurgeTopic, PutWakeup, RaiseProducerEpoch, ReplaceByPage,
+    ReplaceSlices, ReportJob, ReportUsage, RevokeToken, SetFencingToken, TokenFound, TopicDescription,
+    TouchToken, TrimPartition, UndeleteTopic, UnitCommit, UsageMonth,
 };
 
 pub use self::lost::Lost;
@@ -72,10 +73,8 @@ struct Inner {
     has_no_quorum: AtomicBool,
     has_no_registry: AtomicBool,
     registry_queries: AtomicU64,
-    lacks_tokens: AtomicBool,
-    lacks_plans_of_several: AtomicBool,
-    lacks_isolation: AtomicBool,
-    reported_level: AtomicU32,
+    status: status::Status,
+    strip_unit: Mutex<fn(&mut UnitCommit)>,
     feed: feed::Feed,
     frontends: frontends::Frontends,
     /// The maximum lease duration that workers receive.
@@ -90,18 +89,11 @@ struct Log {
     applied: LogIndex,
     time: Timestamp,
     merges: MergePlanner,
-    level: FeatureLevel,
 }
 
 impl FakeMetadata {
     pub async fn start() -> Self {
-        Self::start_at(FeatureLevel::CURRENT).await
-    }
-
-    /// Starts a cluster of an earlier release.
-    pub async fn start_at(level: FeatureLevel) -> Self {
         let log = Log {
-            level,
             state: State::default(),
             applied: LogIndex(0),
             time: Timestamp::from_millis(START),
@@ -119,10 +111,8 @@ impl FakeMetadata {
             has_no_quorum: AtomicBool::new(false),
             has_no_registry: AtomicBool::new(false),
             registry_queries: AtomicU64::new(0),
-            lacks_tokens: AtomicBool::new(false),
-            lacks_plans_of_several: AtomicBool::new(false),
-            lacks_isolation: AtomicBool::new(false),
-            reported_level: AtomicU32::new(level.0),
+            status: status::Status::default(),
+            strip_unit: Mutex::new(|_| ()),
             feed: feed::Feed::default(),
             frontends: frontends::Frontends::default(),
             lease_ms: AtomicU64::new(u64::MAX),
@@ -134,10 +124,9 @@ impl FakeMetadata {
         Self { address, inner }
     }
 
-    pub fn raise_level(&self, to: FeatureLevel) {
-        self.inner.apply(Command::RaiseLevel { to }).unwrap();
-        self.inner.log().level = to;
-        self.report_level(to.0);
+    /// Removes fields from the units of later commits, as in data that an earlier release has stored.
+    pub fn strip_units(&self, strip: fn(&mut UnitCommit)) {
+        *self.inner.strip_unit.lock().unwrap() = strip;
     }
 
     /// Lets the next segment commits fail, one per fault.
@@ -180,17 +169,6 @@ impl FakeMetadata {
 
     pub fn set_quorum_lost(&self, lost: bool) {
         self.inner.has_no_quorum.store(lost, Ordering::SeqCst);
-    }
-
-    /// Responds like a version without access tokens.
-    pub fn disable_tokens(&self) {
-        self.inner.lacks_tokens.store(true, Ordering::SeqCst);
-    }
-
-    /// Responds like a version without `PlanFetches`.
-    pub fn disable_plans_of_several(&self) {
-        self.inner.lacks_plans_of_several.store(true, Ordering::SeqCst);
-        self.disable_tails();
     }
 
     /// Starts again with an empty state under another incarnation.
@@ -264,14 +242,13 @@ impl Inner {
         Ok(())
     }
 
-    fn apply(&self, mut command: Command) -> Result<Reply, Problem> {
+    fn apply(&self, command: Command) -> Result<Reply, Problem> {
         let (outcomes, index) = {
             let mut log = self.log();
             log.applied = LogIndex(log.applied.0 + 1);
             log.advance(Duration::from_millis(1));
             let index = log.applied;
-            command.drop_newer_hints(log.level);
-            let entry = Entry { level: log.level, log_time: log.time, commands: vec![command] };
+            let entry = Entry { level: FeatureLevel::CURRENT, log_time: log.time, commands: vec![command] };
             (log.state.apply(index, &entry), index)
         };
         self.feed.publish(index, answer::grown_partitions(&outcomes));
@@ -315,9 +292,6 @@ impl Inner {
 
     fn find_token(&self, request: &FindToken) -> Result<TokenFound, Problem> {
         self.check_quorum()?;
-        if self.lacks_tokens.load(Ordering::SeqCst) {
-            return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
-        }
         let log = self.log();
         let found = answer::find_token(&log.state, request);
         Ok(TokenFound { log_time: found.log_time.max(log.time), ..found })
@@ -330,9 +304,6 @@ impl Inner {
     }
 
     fn plan_fetches(&self, request: &PlanFetches) -> Result<FetchPlans, Problem> {
-        if self.lacks_plans_of_several.load(Ordering::SeqCst) || self.lacks_isolation.load(Ordering::SeqCst) {
-            return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
-        }
         self.plan_count.fetch_add(1, Ordering::SeqCst);
         self.check_quorum()?;
         Ok(answer::plan_fetches(&self.log().state, request))
@@ -394,7 +365,7 @@ use command;
 fn router(inner: &Arc<Inner>) -> Router {
     let router = frontends::routes(feed::routes(Router::new(), inner), inner);
     let router = topics::routes(topic_routes(router, inner), inner);
-    let router = registry::routes(router, inner);
+    let router = status::routes(registry::routes(router, inner), inner);
     let router = classic_groups::routes(group_routes(router, inner), inner);
     let router = tables::routes(job_routes(router, inner), inner);
     let router = queues::routes(token_routes(router, inner), inner);
@@ -409,7 +380,6 @@ fn router(inner: &Arc<Inner>) -> Router {
         .unary(query(inner, answer::list_kafka_producers))
         .unary(handler(inner, Inner::plan_fetch))
         .unary(handler(inner, Inner::plan_fetches))
-        .unary(handler(inner, Inner::describe_cluster))
         .unary(command!(inner, AlterSettings => SettingsAltered))
         .unary(query(inner, |state, _: &DescribeSettings| Ok(answer::describe_settings(state))))
         .unary(command!(inner, ReportUsage => UsageReported))
@@ -445,6 +415,7 @@ fn group_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, CommitOffsets => OffsetsCommitted))
         .unary(command!(inner, DeleteGroup => GroupDeleted))
         .unary(query(inner, answer::describe_group))
+        .unary(query(inner, |state, request| Ok(answer::describe_patterns(state, request))))
         .unary(query(inner, answer::list_groups))
         .unary(move |heartbeat: Heartbeat| {
             let inner = Arc::clone(&heartbeats);
@@ -469,7 +440,6 @@ fn job_routes(router: Router, inner: &Arc<Inner>) -> Router {
 fn token_routes(router: Router, inner: &Arc<Inner>) -> Router {
     router
         .unary(command!(inner, CreateToken => TokenCreated))
-        .unary(command!(inner, CreateScramToken => TokenCreated))
         .unary(query(inner, |state, request| Ok(answer::find_scram_keys(state, request))))
         .unary(command!(inner, AlterToken => TokenAltered))
         .unary(command!(inner, RevokeToken => TokenRevoked))
@@ -477,6 +447,9 @@ fn token_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, ChangeAcls => RightsChanged))
         .unary(command!(inner, AlterUsers => UsersAltered))
         .unary(query(inner, |state, request| Ok(answer::find_rights(state, request))))
+        .unary(query(inner, |state, request| Ok(answer::list_acls(state, request))))
+        .unary(query(inner, |state, request| Ok(answer::list_users(state, request))))
+        .unary(query(inner, |state, _: &ListDisabled| Ok(answer::list_disabled(state))))
         .unary(query(inner, answer::list_tokens))
         .unary(handler(inner, Inner::find_token))
         .unary(handler(inner, Inner::request_backup))

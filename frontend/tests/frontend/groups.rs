@@ -2,7 +2,6 @@
 //! Method: two frontends with one fake metadata node, which loses group commands on demand.
 
 pub(crate) mod invalid_requests;
-mod released;
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ mod abandoned;
 mod absent;
 mod batches;
 mod brokers;
-mod client;
+pub(crate) mod client;
 mod configs;
 mod consumer_groups;
 mod fetch_sessions;
@@ -61,7 +61,7 @@ const UNKNOWN_TOPIC: i16 = 3;
 const FORBIDDEN: i16 = 29;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-fn on_any_port(settings: &mut Settings) {
+pub(crate) fn on_any_port(settings: &mut Settings) {
     settings.kafka.kafka_listen = Some("127.0.0.1:0".to_owned());
 }
 

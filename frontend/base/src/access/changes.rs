@@ -44,7 +44,8 @@ impl Access {
         // The cache may have admitted the caller after the first token was created, so the state machine decides.
         let only_without_admin = self.is_admitted_as_open(caller);
         let is_first = self.client.query(FindToken::new(None)).await?.count == 0;
-        let created = match self.client.create_token(CreateToken { only_without_admin, ..command }).await {
+        let created = self.client.idempotent_command(CreateToken { only_without_admin, ..command }).await;
+        let created = match created.map_err(CommandError::into_problem) {
             Err(problem) if only_without_admin && problem.code == ErrorCode::Conflict => {
                 return Err(unauthenticated("access token required: the first token has just been created"));
             }

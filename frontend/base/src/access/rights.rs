@@ -7,7 +7,6 @@ use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_platform::cache::Cache;
@@ -210,14 +209,8 @@ impl RightsCache {
     }
 
     async fn query(&self, principals: &[&str]) -> Result<RightsFound, Problem> {
-        let query = FindRights { principals: principals.iter().map(|name| (*name).to_owned()).collect() };
-        match self.client.query(query).await {
-            // The node runs a version without ACLs. A cluster with such a node has none.
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-                Ok(RightsFound { revision: 0, rights: vec![Rights::default(); principals.len()] })
-            }
-            found => found,
-        }
+        let principals = principals.iter().map(|name| (*name).to_owned()).collect();
+        self.client.query(FindRights { principals }).await
     }
 
     fn current(&self, state: &State, revision: u64) -> u64 {

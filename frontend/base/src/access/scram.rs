@@ -152,7 +152,7 @@ impl Access {
             let keys = self.tokens.scram_keys(&id, &cached).await?.ok_or_else(|| {
                 unauthenticated(&format!(
                     "access token {id} is older than the cluster's support for SCRAM: use PLAIN, or create a \
-                     new token after `carnax cluster upgrade`"
+                     new token"
                 ))
             })?;
             let signature = keys.verify(hash, messages.as_bytes(), &proof);

@@ -190,13 +190,7 @@ impl TokenCache {
         id: &TokenId,
         cached: &CachedToken,
     ) -> Result<Option<ScramKeys>, Problem> {
-        let query = || async {
-            match self.client.query(FindScramKeys { id: id.clone() }).await {
-                // The node runs a version without SCRAM. No token has keys in a cluster with such a node.
-                Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(None),
-                found => found.map(|found| found.keys),
-            }
-        };
+        let query = || async { Ok(self.client.query(FindScramKeys { id: id.clone() }).await?.keys) };
         cached.scram_keys.get_or_try_init(query).await.cloned()
     }
 
@@ -246,13 +240,7 @@ impl TokenCache {
             self.metrics.access.token_lookups.inc();
             let query = self.client.query(FindToken::new(id.cloned()));
             if permit.is_some() {
-                return match query.await {
-                    // The node runs a version without access tokens. A cluster with such a node has no tokens.
-                    Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-                        Ok(TokenFound { token: None, count: 0, log_time: Timestamp::EPOCH, revision: None })
-                    }
-                    found => found,
-                };
+                return query.await;
             }
             tokio::time::timeout(REFRESH_TIMEOUT, query).await.unwrap_or_else(|_| {
                 let detail = format!("access token lookup timed out after {REFRESH_TIMEOUT:?}");

@@ -1,9 +1,8 @@
 //! Lists of ACLs and principals.
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_rpc::acl::{Acl, AclFilter, DisabledList, ListAcls, ListDisabled};
+use carnax_rpc::acl::{Acl, AclFilter, ListAcls};
 use carnax_rpc::user::{ListUsers, UserDescription};
 use futures::future::BoxFuture;
 
@@ -23,26 +22,13 @@ impl MetadataClient {
             let mut users: Vec<UserDescription> = Vec::new();
             loop {
                 let after = users.last().map(|user| user.principal.clone());
-                let page = match self.query(ListUsers { after, only_with_credentials, now }).await {
-                    Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(users),
-                    page => page?,
-                };
+                let page = self.query(ListUsers { after, only_with_credentials, now }).await?;
                 users.extend(page.users);
                 if !page.more {
                     return Ok(users);
                 }
             }
         })
-    }
-
-    /// # Errors
-    /// `no_quorum`.
-    pub async fn disabled_principals(&self) -> Result<DisabledList, Problem> {
-        match self.query(ListDisabled {}).await {
-            // The node runs version 0.4. A cluster with such a node has none.
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(DisabledList::default()),
-            list => list,
-        }
     }
 
     /// All ACLs that match a filter, in order.
@@ -53,14 +39,8 @@ impl MetadataClient {
         Box::pin(async move {
             let mut acls: Vec<Acl> = Vec::new();
             loop {
-                let page = match self
-                    .query(ListAcls { filter: filter.clone(), after: acls.last().cloned() })
-                    .await
-                {
-                    // The node runs a version without ACLs. A cluster with such a node has none.
-                    Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(acls),
-                    page => page?,
-                };
+                let page =
+                    self.query(ListAcls { filter: filter.clone(), after: acls.last().cloned() }).await?;
                 acls.extend(page.acls);
                 if !page.more {
                     return Ok(acls);

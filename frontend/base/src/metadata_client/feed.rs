@@ -4,9 +4,8 @@
 //! as current as that node, so a response needs a *confirmation* that was sent after its request arrived. All requests
 //! share the confirmations. When the feed ends, its tails are dropped.
 //!
-//! Without a tail, the feed only wakes a request, which then queries a plan. That is the case on Lambda, with nodes up to
-//! version 0.6, and until the node has answered the `subscription`. The answer also wakes the request, because earlier
-//! commits may have been missed. The oldest nodes do not support subscriptions and report every commit.
+//! Without a tail, the feed only wakes a request, which then queries a plan. That is the case on Lambda, and until the
+//! node has answered the `subscription`. The answer also wakes the request, because earlier commits may have been missed.
 //!
 //! The feed moves with the queries: a node that cannot answer them may be partitioned from the others, and then has
 //! nothing to report.
@@ -20,11 +19,10 @@ mod waiters;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::time::Backoff;
 use carnax_platform::rpc::{CallError, Channel, ReplyStream};
-use carnax_rpc::{CommitNotice, FeedNotice, Tails, WatchCommits, WatchPartitions, WatchedSubject};
+use carnax_rpc::{FeedNotice, Tails, WatchPartitions, WatchedSubject};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, mpsc, watch};
@@ -241,15 +239,10 @@ impl CommitFeed {
             let follow = async {
                 let _ended = EndOfFeed(self);
                 let timeout = client.settings.try_timeout;
-                let feed = self.open(&node, timeout).await?;
+                let (notices, requests) = self.open(&node, timeout).await?;
                 failures = 0;
                 self.openings.send_replace(());
-                match feed {
-                    Feed::Subscribed(notices, requests) => {
-                        self.follow_subscription(notices, &requests, timeout).await
-                    }
-                    Feed::AllCommits(notices) => self.follow_all_commits(notices).await,
-                }
+                self.follow_subscription(notices, &requests, timeout).await
             };
             let result = tokio::select! {
                 biased;
@@ -269,8 +262,12 @@ impl CommitFeed {
         }
     }
 
-    /// Opens a feed of the subscribed partitions, or of all commits if the node has an earlier version.
-    async fn open(&self, node: &Channel, timeout: Duration) -> Result<Feed, CallError> {
+    /// Opens a feed of the subscribed partitions. Returns its notices, and the channel for requests.
+    async fn open(
+        &self,
+        node: &Channel,
+        timeout: Duration,
+    ) -> Result<(ReplyStream<FeedNotice>, mpsc::Sender<WatchPartitions>), CallError> {
         // At most one request is in flight, so the channel is never full.
         let (sender, requests) = mpsc::channel(1);
         let first = self.state().resubscribe();
@@ -280,13 +277,7 @@ impl CommitFeed {
             Some((request, requests))
         });
 
-        match node.bidirectional::<WatchPartitions>(requests, timeout).await {
-            Ok(notices) => Ok(Feed::Subscribed(notices, sender)),
-            Err(error) if error.code() == ErrorCode::RouteNotFound => {
-                Ok(Feed::AllCommits(node.stream(WatchCommits {}, timeout).await?))
-            }
-            Err(error) => Err(error),
-        }
+        Ok((node.bidirectional::<WatchPartitions>(requests, timeout).await?, sender))
     }
 
     /// Applies notices and sends requests, until the feed ends or leaves a request unanswered for `timeout`.
@@ -341,25 +332,9 @@ impl CommitFeed {
         }
     }
 
-    /// Wakes requests until the feed ends.
-    async fn follow_all_commits(&self, mut notices: ReplyStream<CommitNotice>) -> Result<(), CallError> {
-        while let Some(notice) = notices.next().await.transpose()? {
-            // The first notice is empty. Commits before it may have been missed.
-            let has_missed = notice.lagged || notice.partitions.is_empty();
-            self.state().waiters.wake(has_missed, &notice.partitions);
-        }
-        Ok(())
-    }
-
     fn state(&self) -> MutexGuard<'_, FeedState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-enum Feed {
-    /// The notices about the subscribed partitions, and the channel for requests.
-    Subscribed(ReplyStream<FeedNotice>, mpsc::Sender<WatchPartitions>),
-    AllCommits(ReplyStream<CommitNotice>),
 }
 
 /// Drops the tails when a feed ends or is cancelled. The next node may be further behind, so no confirmation remains.

@@ -36,8 +36,6 @@ pub(super) struct Nodes {
     pub(super) responsive: Option<Channel>,
     /// When nodes have not answered their last command, by address.
     unanswered: BTreeMap<String, Instant>,
-    /// When a node last lacked the call for segment commits in columns.
-    pub(super) lacked_columns: Option<Instant>,
 }
 
 impl Nodes {
@@ -52,7 +50,6 @@ impl Nodes {
             leader: None,
             responsive: None,
             unanswered: BTreeMap::new(),
-            lacked_columns: None,
         })
     }
 
@@ -93,7 +90,7 @@ impl Nodes {
         }
 
         self.leader = match address.filter(|address| *address != failed.address()) {
-            // A node that names the leader although it was asked to relay cannot do so, or has an earlier version.
+            // A node that names the leader although it was asked to relay cannot do so.
             Some(address)
                 if self.unanswered.contains_key(address) && failed.relay_target() != Some(address) =>
             {

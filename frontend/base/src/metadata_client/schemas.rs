@@ -21,11 +21,11 @@ use carnax_core::id::SchemaId;
 use carnax_core::limits;
 use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
-use carnax_core::topic::{SchemaValidation, TopicName};
+use carnax_core::topic::TopicName;
 use carnax_platform::clock::Clock;
 use carnax_rpc::{
-    DescribeSubject, FindSchemas, ListSchemaVersions, SchemaGuid, SchemaKey, SchemaVersion, SchemasFound,
-    SubjectVersion, VersionFilter, level,
+    DescribeSubject, FindSchemas, ListSchemaVersions, SchemaGuid, SchemaKey, SchemaValidation, SchemaVersion,
+    SchemasFound, SubjectVersion, VersionFilter,
 };
 use carnax_schema::SchemaId as FrameId;
 use futures::future::BoxFuture;
@@ -72,9 +72,6 @@ impl Schemas {
                     Some((schema, _)) => resolved.insert(id, schema),
                     None => missing.push(id),
                 }
-            }
-            if missing.is_empty() || !self.client.has_level(level::SCHEMA_REGISTRY).await? {
-                return Ok(resolved);
             }
             let mut rest = missing.as_slice();
             while !rest.is_empty() && resolved.bytes() < RESOLVED_BYTES_MAX {
@@ -238,9 +235,6 @@ impl Schemas {
 
     /// The versions of `<topic>-value` that are not deleted.
     async fn value_versions(&self, topic: &TopicName) -> Result<Vec<SchemaVersion>, Problem> {
-        if !self.client.has_level(level::SCHEMA_REGISTRY).await? {
-            return Ok(Vec::new());
-        }
         let mut versions =
             self.client.query(DescribeSubject { subject: Some(value_subject(topic)) }).await?.versions;
         versions.retain(|version| !version.deleted);

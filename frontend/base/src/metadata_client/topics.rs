@@ -16,11 +16,13 @@ use carnax_core::limits;
 use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
-use carnax_core::topic::{AppendDurability, SchemaValidation, TimestampType, TopicName};
+use carnax_core::topic::{TimestampType, TopicName};
 use carnax_platform::cache::Cache;
 use carnax_platform::clock::Clock;
 use carnax_rpc::mirror::{Phase, TopicMirror};
-use carnax_rpc::{DescribeTopic, ListTopics, TopicConfig, TopicDescription, TopicRef};
+use carnax_rpc::{
+    AppendDurability, DescribeTopic, ListTopics, SchemaValidation, TopicConfig, TopicDescription, TopicRef,
+};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 
@@ -71,7 +73,6 @@ pub type FoundTopic = Result<Arc<Topic>, Problem>;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WantedTopic {
     Name(TopicName),
-    /// Needs feature level 9.
     Id(TopicId),
 }
 

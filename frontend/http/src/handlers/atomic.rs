@@ -28,8 +28,8 @@ use carnax_frontend_log::append::{Appended, draining};
 use carnax_frontend_log::queue::named;
 use carnax_frontend_log::queue::receipt::unit_settlement;
 use carnax_frontend_services::Services;
+use carnax_rpc::UnitSettlement;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{UnitSettlement, level};
 use http::request::Parts;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -73,7 +73,7 @@ enum Parsed {
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),
         ("carnax-ids" = Option<bool>, Header, description = "Return the id of each JSON record"),
-        ("carnax-queue" = Option<String>, Header, description = "Store nothing unless this queue reads the topics of all records; percent-encoded; ignored below feature level 15"),
+        ("carnax-queue" = Option<String>, Header, description = "Store nothing unless this queue reads the topics of all records; percent-encoded"),
         ("idempotency-key" = Option<String>, Header, description = "Cannot be combined with a producer id")),
     request_body(description = "JSON, or record batches with a head (`docs/dev/formats.md`)", content(
         (schemas::AtomicAppendRequest = "application/json"), (schemas::RecordBatches = "application/vnd.carnax.append"))),
@@ -137,18 +137,10 @@ pub(crate) async fn append(
     };
     let placements = if parameters::wants_ids(&headers)? { records.want_ids() } else { None };
     records.check_access(&caller)?;
-    if let Some(group) = records.group() {
-        services.client.check_group_name(group).await?;
-    }
-    if let Some(reader) = parameters::reader(&headers)?
-        && services.client.has_level(level::ENQUEUE).await?
-    {
+    if let Some(reader) = parameters::reader(&headers)? {
         records.require_reader(reader);
     }
     let queue = records.queue().cloned();
-    if queue.is_some() {
-        services.client.check_queues().await?;
-    }
     reserve_more(&mut memory, records.extra_memory(), services.settings.append.append_memory_bytes)?;
     let records = AppendRecords::Atomic(records);
     let token = caller.account().cloned();
@@ -180,7 +172,6 @@ async fn acknowledge(
 ) -> Result<(), Problem> {
     let queue = settlement.queue.clone();
     caller.check(Operation::Read, Resource::Group(queue.as_str()))?;
-    services.client.check_queues().await?;
     services.queues.acknowledge(settlement).await.map_err(|problem| described(problem, Some(&queue)))
 }
 
@@ -201,7 +192,7 @@ fn described(problem: Problem, queue: Option<&GroupName>) -> Problem {
                 "lease lost for the message at offset {offset} of partition {partition} in queue {queue}: it is finished, \
                  or was cancelled, released or leased again; nothing was stored"
             );
-            Problem { detail, ..problem }
+            problem.with_detail(detail)
         }
         (Some(queue), ..) => named(queue, problem),
         (None, ..) => problem,

@@ -4,7 +4,6 @@
 
 mod classic;
 pub(crate) mod offsets;
-mod released;
 pub(crate) mod reset;
 
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use carnax_core::http::{
     HeartbeatRequest, JoinGroupRequest, LeftGroupResponse, MemberResponse,
 };
 use carnax_core::limits;
-use carnax_core::name::{GroupName, MemberId};
+use carnax_core::name::MemberId;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
@@ -35,7 +34,6 @@ use crate::dry_run::DryRun;
 use crate::parameters;
 use crate::plan::{Mode, Outcome};
 use crate::problem::Failure;
-use released::ReadableNames;
 
 const PAGE_GROUPS_MAX: u32 = 1_000;
 /// Minimum page size of queries to the metadata node: few of the groups may be visible to the caller.
@@ -76,7 +74,7 @@ pub(crate) async fn join(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<AssignmentResponse>, Failure> {
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let request: JoinGroupRequest = read_document(&services, body, &headers).await?;
     let session_timeout_millis = session_timeout(&request)?;
     check_subscription(&request)?;
@@ -110,7 +108,7 @@ pub(crate) async fn heartbeat(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<AssignmentResponse>, Failure> {
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let member = parameters::member(&member)?;
     let HeartbeatRequest { epoch, assignment_epoch } = read_document(&services, body, &headers).await?;
     let command = Heartbeat { group, member: member.clone(), epoch, assignment_epoch, kafka: None };
@@ -136,7 +134,7 @@ pub(crate) async fn leave(
     body: Body,
 ) -> Result<Json<LeftGroupResponse>, Failure> {
     discard_body(&services, body, &headers).await?;
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let member = parameters::member(&member)?;
     let LeaveQuery { epoch } = parameters::query(&uri)?;
     let command = LeaveGroup { group, member, epoch, instance: None, returns: false };
@@ -157,14 +155,9 @@ pub(crate) async fn list(
     State(services): State<Arc<Services>>,
     caller: Caller,
     uri: Uri,
-    headers: HeaderMap,
 ) -> Result<Json<GroupsResponse>, Failure> {
     let ListQuery { prefix, after, limit, contains, topic } = parameters::query(&uri)?;
-    let (names, cursor) = released::readable_names(&uri, &headers, after.as_deref());
-    let after = match cursor {
-        Some(after) => Some(group_name(&services, after).await?),
-        None => None,
-    };
+    let after = after.as_deref().map(parameters::group).transpose()?;
     let limit = parameters::limit(limit, PAGE_GROUPS_MAX, PAGE_GROUPS_MAX)?;
     let topic = topic.as_deref().map(parameters::topic).transpose()?;
     if let Some(topic) = &topic {
@@ -175,21 +168,9 @@ pub(crate) async fn list(
     let shows_lag = topic.is_some() || caller.may_on_all_topics(Operation::Describe);
     let topic = topic.map(|name| TopicRef { name, id: None });
     let query = ListGroups { prefix, after, limit: page_limit, topic };
-    let mut groups = visible(&services, &caller, query, &contains, names, limit).await?;
+    let mut groups = visible(&services, &caller, query, &contains, limit).await?;
     let more = groups.len() > limit as usize;
     groups.truncate(limit as usize);
-    if names == ReadableNames::Unknown
-        && groups.iter().any(|group| !group.group.is_plain())
-        && let Some(probe) = released::probe(cursor)
-    {
-        return Ok(Json(probe));
-    }
-    if names == ReadableNames::Plain {
-        carnax_platform::log_repeated!(
-            warn,
-            "omitted groups whose names a client before version 0.3 cannot read"
-        );
-    }
     if !shows_lag {
         groups.iter_mut().for_each(|group| group.lag = None);
     }
@@ -207,23 +188,15 @@ async fn visible(
     caller: &Caller,
     mut query: ListGroups,
     contains: &str,
-    names: ReadableNames,
     limit: u32,
 ) -> Result<Vec<GroupSummary>, Problem> {
     let mut visible = Vec::new();
     loop {
         let page = services.client.query(query.clone()).await?;
-        if query.topic.is_some() && page.groups.iter().any(|group| group.lag.is_none()) {
-            let detail =
-                "listing the groups of a topic is not supported by the version of the metadata nodes";
-            return Err(Problem::new(ErrorCode::Conflict, detail));
-        }
         query.after = page.groups.last().map(|group| group.group.clone());
         let is_visible = |group: &GroupSummary| {
             let name = group.group.as_str();
-            name.contains(contains)
-                && (names != ReadableNames::Plain || group.group.is_plain())
-                && caller.may(Operation::Describe, Resource::Group(name))
+            name.contains(contains) && caller.may(Operation::Describe, Resource::Group(name))
         };
         visible.extend(page.groups.into_iter().filter(is_visible));
         if !page.more || visible.len() > limit as usize {
@@ -243,14 +216,14 @@ pub(crate) async fn describe(
     State(services): State<Arc<Services>>,
     Path(group): Path<String>,
 ) -> Result<Json<GroupDetailsResponse>, Failure> {
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let mut description = services.client.query(DescribeGroup { group }).await?;
     let classic = description.classic.take();
     let classic_assignor = classic.as_ref().and_then(|classic| classic.protocol.clone());
     let mut response = response(description);
     if let Some(classic) = classic {
         response.protocol = Some(classic.protocol_type.clone());
-        // Clients of earlier versions know only the strategies of the server.
+        // The field can name only the strategies of the server.
         response.assignor =
             if classic.protocol.as_deref() == Some("range") { Assignor::Range } else { Assignor::Sticky };
         response.members = classic::members(&services, classic, response.epoch).await;
@@ -268,7 +241,7 @@ pub(crate) async fn delete(
     State(services): State<Arc<Services>>,
     Path(group): Path<String>,
 ) -> Result<Outcome, Failure> {
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
 
     let counts = async {
         let described = services.client.query(DescribeGroup { group: group.clone() }).await?;
@@ -279,13 +252,6 @@ pub(crate) async fn delete(
         Ok(Json(DeletedGroupResponse { offsets: deleted.offsets }))
     };
     Ok(mode.run_command(DeleteGroup { group: group.clone() }, counts, execute).await?)
-}
-
-/// A name that the metadata nodes can read.
-async fn group_name(services: &Services, text: &str) -> Result<GroupName, Problem> {
-    let group = parameters::group(text)?;
-    services.client.check_group_name(&group).await?;
-    Ok(group)
 }
 
 fn session_timeout(request: &JoinGroupRequest) -> Result<u64, Problem> {

@@ -32,8 +32,9 @@ pub(crate) struct KeyQuery {
     pub(crate) follow: Option<String>,
     #[serde(default)]
     pub(crate) encoding: RecordEncoding,
-    #[serde(default)]
-    pub(crate) search: bool,
+    /// Accepted without effect, because programs for version 0.7 may send it.
+    #[serde(default, rename = "search")]
+    _search: bool,
     expires: Option<i64>,
     signature: Option<String>,
 }

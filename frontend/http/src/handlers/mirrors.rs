@@ -20,10 +20,10 @@ use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::inspect::{Occasion, check_schema_ids, left_behind};
 use carnax_frontend_mirror::{Changes, Groups};
 use carnax_frontend_services::Services;
+use carnax_rpc::ChangeMirror;
 use carnax_rpc::mirror::{
     self, DRAIN_MAX, Fence, MirrorChange, MirrorOptions, MirrorStatus, Phase, TopicChange, TopicStatus,
 };
-use carnax_rpc::{ChangeMirror, level};
 use futures::TryFutureExt;
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
@@ -152,7 +152,6 @@ pub(crate) async fn put(
         services.access.check_enforced(&caller)?;
     }
     let mut options = request.checked(&name)?;
-    services.client.check_level(level::MIRRORS, "a mirror").await?;
     let known = mirrors.list().await?.mirrors;
     match known.iter().find(|known| known.mirror.name == name) {
         Some(known) if known.mirror.is_closed => {

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::health::Status;
+use carnax_frontend_base::metadata_client::floor_refusal;
 use carnax_frontend_log::append::draining;
 use carnax_frontend_services::Services;
 use serde::Serialize;
@@ -55,9 +56,12 @@ pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<J
         let detail = ["metadata cluster has no leader".to_owned()].into_iter().chain(view.findings);
         return Err(Failure(Problem::new(ErrorCode::NoQuorum, detail.collect::<Vec<_>>().join("; "))));
     }
-    // The first node leads before it has applied its first entry. Versions without levels report no maximum either.
+    // The first node leads before it has applied its first entry. A node without levels reports no maximum either.
     if view.metadata.feature_level.is_none() && view.metadata.feature_level_max.is_some() {
         return Err(Failure(Problem::new(ErrorCode::Unavailable, "metadata cluster is starting")));
+    }
+    if let Some(problem) = floor_refusal(&view.metadata) {
+        return Err(Failure(problem));
     }
     if let Some(problem) = services.health.get(Status::leader_lost) {
         return Err(Failure(problem));

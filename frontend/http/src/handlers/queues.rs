@@ -9,7 +9,6 @@ pub(crate) mod settings;
 pub(crate) mod settle;
 pub(crate) mod single;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
@@ -29,7 +28,7 @@ use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     DeclareQueue, DeleteQueue, DescribeQueue, ForcePutQueue, ListQueues, PauseQueue, PurgeQueue, PutQueue,
-    QueueConfig, QueueDescription, QueueReset, QueueStart, ResetQueue, level,
+    QueueConfig, QueueDescription, QueueReset, QueueStart, ResetQueue,
 };
 use http::{HeaderMap, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
@@ -55,7 +54,7 @@ struct ListQuery {
     limit: Option<u32>,
 }
 
-/// Released versions ignore the query, so it may have other parameters.
+/// Other parameters are ignored.
 #[derive(Debug, Deserialize)]
 struct ChangeQuery {
     #[serde(default)]
@@ -99,7 +98,7 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<QueueDetails>), Failure> {
-    let queue = queue_name(&services, &queue).await?;
+    let queue = parameters::group(&queue)?;
     let command = put_command(queue.clone(), read_document(&services, body, &headers).await?, &caller)?;
     store(&services, &caller, &uri, command).await
 }
@@ -128,10 +127,7 @@ pub(crate) async fn declare(
     }
 
     let queue = parameters::group(&queue)?;
-    let mut definition =
-        put_command(queue.clone(), read_document(&services, body, &headers).await?, &caller)?;
-    services.client.check_level(level::QUEUE_MANAGEMENT, "declaring a queue").await?;
-    fit_to_level(&services, &mut definition).await?;
+    let definition = put_command(queue.clone(), read_document(&services, body, &headers).await?, &caller)?;
     defined(&services, &queue, &caller, services.client.idempotent_command(DeclareQueue { definition }).await)
         .await
 }
@@ -141,39 +137,20 @@ async fn store(
     services: &Services,
     caller: &Caller,
     uri: &Uri,
-    mut definition: PutQueue,
+    definition: PutQueue,
 ) -> Result<(StatusCode, Json<QueueDetails>), Failure> {
-    fit_to_level(services, &mut definition).await?;
     let queue = definition.queue.clone();
     let ChangeQuery { discard_dead } = parameters::query(uri)?;
     if discard_dead {
         caller.check(Operation::Delete, Resource::Group(queue.as_str()))?;
     }
 
-    // Lower levels refuse no change because of dead letters.
-    let result = if discard_dead && services.client.has_level(level::QUEUES_OWN_LETTERS).await? {
+    let result = if discard_dead {
         services.client.idempotent_command(ForcePutQueue { definition }).await
     } else {
         services.client.idempotent_command(definition).await
     };
     defined(services, &queue, caller, result).await
-}
-
-/// Refuses the settings that the cluster does not have yet, and leaves out their resets.
-async fn fit_to_level(services: &Services, command: &mut PutQueue) -> Result<(), Problem> {
-    let level_of = |name: &str| QueueConfig::level_of(name).unwrap_or(level::QUEUES);
-    for (name, _) in command.config.iter().filter(|(_, value)| value.is_some()) {
-        services.client.check_level(level_of(name), name).await?;
-    }
-
-    let levels: BTreeSet<u32> = command.config.keys().map(|name| level_of(name)).collect();
-    for needed in levels {
-        if !services.client.has_level(needed).await? {
-            command.config.retain(|name, _| level_of(name) < needed);
-            break;
-        }
-    }
-    Ok(())
 }
 
 async fn defined(
@@ -188,7 +165,7 @@ async fn defined(
                 "conflict for queue {queue}: a consumer group has this name, or its order would change while delivered \
                  messages are unfinished, also in removed topics"
             );
-            Problem { detail, ..problem }
+            problem.with_detail(detail)
         }
         problem => problem,
     })?;
@@ -206,7 +183,7 @@ pub(crate) async fn describe(
     Path(queue): Path<String>,
     caller: Caller,
 ) -> Result<Json<QueueDetails>, Failure> {
-    let queue = queue_name(&services, &queue).await?;
+    let queue = parameters::group(&queue)?;
     let description = services.client.query(DescribeQueue { queue: queue.clone(), with_details: true }).await;
     Ok(Json(
         QueueDetails::of(&services, description.map_err(|problem| named(&queue, problem))?, &caller).await?,
@@ -231,7 +208,7 @@ pub(crate) async fn list(
     let limit = limit as usize;
     let mut queues = Vec::new();
     // Hidden queues are not counted, so that the response does not reveal whether any exist.
-    let mut more = services.client.has_level(level::QUEUES).await?;
+    let mut more = true;
     while more && queues.len() <= limit {
         let page = services.client.query(query.clone()).await.map_err(Problem::described)?;
         query.after = page.queues.last().map(|last| last.queue.clone());
@@ -259,7 +236,7 @@ pub(crate) async fn delete(
     Path(queue): Path<String>,
     caller: Caller,
 ) -> Result<Outcome, Failure> {
-    let queue = queue_name(&services, &queue).await?;
+    let queue = parameters::group(&queue)?;
 
     let counts = removal::of_all(&services, &queue, &caller);
     let execute = |command: DeleteQueue| async {
@@ -312,13 +289,11 @@ pub(crate) async fn purge(
 ) -> Result<Outcome, Failure> {
     dry_run::check_no_options(&uri, &read_document_bytes(&services, body, &headers).await?.0)?;
     let queue = parameters::group(&queue)?;
-    services.client.check_level(level::QUEUE_MANAGEMENT, "purging a queue").await?;
-    let letters = Messages { queues: &services.queues, queue: &queue, caller: &caller }.plan_purge().await?;
+    Messages { queues: &services.queues, queue: &queue, caller: &caller }.describe_own().await?;
 
     let counts = removal::by_purge(&services, &queue, &caller);
     let execute = |command: PurgeQueue| async {
         let warning = removal::warning(&services, &queue).await?;
-        letters.discard().await?;
         let purged = services.client.command(command).await?;
         Ok(Json(QueueDetails::of(&services, purged, &caller).await?.with_warning(warning)))
     };
@@ -343,12 +318,11 @@ pub(crate) async fn reset(
     let queue = parameters::group(&queue)?;
     let ResetQueueRequest { to } = read_document(&services, body, &headers).await?;
     let to = position("to", &to)?;
-    services.client.check_level(level::QUEUE_MANAGEMENT, "resetting a queue").await?;
-    let own = Messages { queues: &services.queues, queue: &queue, caller: &caller }.describe_own().await?;
+    Messages { queues: &services.queues, queue: &queue, caller: &caller }.describe_own().await?;
     let token = caller.account().cloned();
     let command = ResetQueue { queue: queue.clone(), to: QueueReset::All(to), only_if_empty: false, token };
 
-    let counts = removal::by_reset(&services, &own, to, &caller);
+    let counts = removal::by_reset(&services, &queue, to, &caller);
     let execute = |command: ResetQueue| async {
         let warning = removal::warning_of_reset(&services, &queue, to).await?;
         let reset = services.client.command(command).await?;
@@ -359,17 +333,8 @@ pub(crate) async fn reset(
 
 async fn set_paused(services: &Services, queue: &str, paused: bool) -> Result<QueueDescription, Problem> {
     let queue = parameters::group(queue)?;
-    services.client.check_level(level::QUEUE_OPERATION, "pausing a queue").await?;
     let changed = services.client.idempotent_command(PauseQueue { queue: queue.clone(), paused }).await;
     changed.map_err(|error| named(&queue, error.into_problem()))
-}
-
-/// # Errors
-/// `invalid_value`, and `feature_level_too_low` if the cluster has no queues yet.
-async fn queue_name(services: &Services, text: &str) -> Result<GroupName, Problem> {
-    let queue = parameters::group(text)?;
-    services.client.check_queues().await?;
-    Ok(queue)
 }
 
 fn position(name: &str, text: &str) -> Result<QueueStart, Problem> {
@@ -397,9 +362,6 @@ fn put_command(queue: GroupName, request: PutQueueRequest, caller: &Caller) -> R
     let start = start.map_or(Ok(QueueStart::Earliest), |start| position("start", &start))?;
     let mut entries: ConfigEntries = units::entries(config);
     check_config(&entries, &topics, caller)?;
-    // Clients send the defaults of a description back, also to a cluster that does not have these settings yet.
-    let defaults = QueueConfig::default().to_entries();
-    entries.retain(|name, value| QueueConfig::level_of(name).is_none() || defaults.get(name) != Some(value));
     let config = QueueConfig::NAMES.into_iter().map(|name| (name.to_owned(), entries.remove(name))).collect();
     Ok(PutQueue { queue, topics: Some(topics), start: Some(start), config, token: caller.account().cloned() })
 }

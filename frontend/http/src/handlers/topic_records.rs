@@ -16,7 +16,7 @@ use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use carnax_frontend_log::fetch::follow::{
     Cursor, FOLLOWED_PARTITIONS_MAX, PartitionFollower, TopicFollower, check_routing, too_many_partitions,
 };
-use carnax_frontend_log::fetch::keyed::{END_EVENT_ID, KeyPosition, WARNING_HEADER};
+use carnax_frontend_log::fetch::keyed::{END_EVENT_ID, KeyPosition};
 use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
 use carnax_frontend_log::fetch::{FetchRequest, Visibility};
 use carnax_frontend_services::{Deadline, Services};
@@ -146,7 +146,7 @@ pub(crate) async fn follow_topic(
         ("key" = Option<String>, Query, description = "The key; required unless key_base64 is set"),
         ("key_base64" = Option<String>, Query, description = "The key in base64, instead of key"),
         ("partition" = Option<u32>, Query, description = "Its partition, if it was appended before partitions were added, or to a chosen partition"),
-        ("search" = Option<bool>, Query, description = "Below feature level 16: search the other partitions even if they are large"),
+        ("search" = Option<bool>, Query, description = "Has no effect: other partitions are always searched"),
         ("at" = Option<String>, Query, description = "earliest (default), latest, a timestamp in milliseconds or a time in ISO 8601; ignored with Last-Event-ID"),
         ("offset" = Option<u64>, Query, description = "First offset in the partition, instead of at"),
         ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
@@ -236,7 +236,7 @@ async fn read_key(
     let fetching = async {
         if let Some(place) = &mut place {
             topic.check_id(request.topic_id)?;
-            services.fetch.check_other_partitions(place, from, query.search).await?;
+            services.fetch.check_other_partitions(place, from).await?;
         }
         services.fetch.fetch_key(request.clone()).await
     };
@@ -249,8 +249,6 @@ async fn read_key(
     if let Some(place) = &place {
         place.annotate(&mut fetched, from);
     }
-    let warning =
-        fetched.filter.as_ref().and_then(|filter| filter.warning).map(|text| [(WARNING_HEADER, text)]);
     if is_stream {
         let (fetch, topic_id) = (Arc::clone(&services.fetch), fetched.topic_id);
         let follower = PartitionFollower {
@@ -260,8 +258,7 @@ async fn read_key(
             place,
             is_buffered: limit.is_some(),
         };
-        return Ok((warning, event_response(follower.into_stream(fetched), topic_id)).into_response());
+        return Ok(event_response(follower.into_stream(fetched), topic_id));
     }
-    Ok((warning, json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)
-        .into_response())
+    Ok(json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)
 }

@@ -18,15 +18,14 @@ use carnax_core::http::{
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
-use carnax_core::topic::nearest_entries;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    AlterTopic, CreateTopic, DeleteTopic, ListTopics, TopicConfig, TopicDescription, TopicRef, TrimPartition,
-    level,
+    AlterTopic, CreateTopic, DeleteTopic, DescribeHoles, ListTopics, TopicConfig, TopicDescription, TopicRef,
+    TrimPartition, nearest_entries,
 };
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri};
@@ -68,7 +67,7 @@ struct DescribeQuery {
 pub(crate) struct DescribedTopic {
     #[serde(flatten)]
     details: TopicDetailsResponse,
-    /// Whether queues observe the header `carnax-deliver-at`. If not, it is stored without effect.
+    /// Always true: queues observe the header `carnax-deliver-at`.
     #[schema(required = false)]
     can_schedule: bool,
     /// With `counts=true`: the number of records in each partition, in order.
@@ -170,8 +169,11 @@ pub(crate) async fn describe(
     uri: Uri,
 ) -> Result<Json<DescribedTopic>, Failure> {
     let DescribeQuery { counts } = parameters::query(&uri)?;
-    let query = if counts { services.client.topic_holes(topic) } else { services.client.topic_ends(topic) };
-    let mut topic = query.await?;
+    let mut topic = if counts {
+        services.client.query(DescribeHoles { topic }).await?
+    } else {
+        services.client.topic_ends(topic).await?
+    };
     let counts = counts.then(|| partition_counts(&topic));
     let ends = std::mem::take(&mut topic.ends);
     services.topics.insert(&topic);
@@ -179,8 +181,7 @@ pub(crate) async fn describe(
     let details = |(bounds, end)| PartitionDetailsResponse { bounds, end_offset: Some(end) };
     let partition_offsets = partition_offsets.into_iter().zip(ends).map(details).collect();
     let details = TopicDetailsResponse { name, topic_id, partitions, config, created, partition_offsets };
-    let can_schedule = services.client.has_level(level::SCHEDULING).await?;
-    Ok(Json(DescribedTopic { details, can_schedule, counts }))
+    Ok(Json(DescribedTopic { details, can_schedule: true, counts }))
 }
 
 fn partition_counts(topic: &TopicDescription) -> Vec<PartitionCount> {
@@ -315,7 +316,7 @@ fn trimming(topic: &str, partition: &str, uri: &Uri, headers: &HeaderMap) -> Res
 }
 
 fn check_config(entries: &carnax_core::topic::ConfigEntries) -> Result<(), Problem> {
-    TopicConfig::check(entries).map_err(|error| parameters::invalid(&error))
+    TopicConfig::from_entries(entries).map(drop).map_err(|error| parameters::invalid(&error.to_string()))
 }
 
 fn response(topic: TopicDescription) -> TopicResponse {
@@ -329,7 +330,7 @@ fn response(topic: TopicDescription) -> TopicResponse {
             archived_until: bounds.archived_until,
         })
         .collect();
-    // No defaults of later entries: clients copy a configuration, also to clusters whose feature level is too low for them.
+    // Only the basic entries appear with their defaults. Clients copy a configuration, and would set all others too.
     let mut config = TopicConfig::default().to_entries();
     config.retain(|name, _| TopicConfig::level_of(name) < Some(12));
     config.extend(nearest_entries(&topic.config));

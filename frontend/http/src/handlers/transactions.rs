@@ -1,7 +1,6 @@
 //! `/v1/transactions`: the transactions of Kafka producers, for operators.
 //!
-//! A transactional id has the permissions of the group with its name. Metadata nodes of earlier versions answer
-//! `route_not_found`, and their cluster has no transactions.
+//! A transactional id has the permissions of the group with its name.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,10 +97,7 @@ async fn visible(
     };
     let mut visible = Vec::new();
     loop {
-        let page = match client.query(query.clone()).await {
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(visible),
-            page => page?,
-        };
+        let page = client.query(query.clone()).await?;
         let summaries = page.transactions.into_iter().filter(is_visible);
         visible.extend(summaries.map(|summary| response(summary, page.now)));
         if page.next.is_none() || visible.len() > limit {
@@ -192,7 +188,7 @@ fn transactional_id(text: &str) -> Result<TransactionalId, Problem> {
 
 fn not_found(problem: Problem, id: &TransactionalId) -> Problem {
     match problem.code {
-        ErrorCode::RouteNotFound | ErrorCode::TransactionNotFound => {
+        ErrorCode::TransactionNotFound => {
             Problem::new(ErrorCode::TransactionNotFound, format!("transactional id not found: {id}"))
         }
         _ => problem,

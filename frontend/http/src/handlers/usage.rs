@@ -15,7 +15,7 @@ use carnax_core::topic::APPEND_DURABILITY;
 use carnax_core::usage::{StoreRequests, Traffic};
 use carnax_frontend_services::Services;
 use carnax_rpc::inline_usage::{DescribeInlineUsage, INLINE_USAGE_TOPICS_MAX, InlineUsage};
-use carnax_rpc::{DescribeUsage, ListTopics, UsageMonth, level};
+use carnax_rpc::{DescribeUsage, ListTopics, UsageMonth};
 use http::Uri;
 use serde::Deserialize;
 
@@ -71,11 +71,10 @@ pub(crate) async fn describe(
             .filter(|topic| topic.config.get(APPEND_DURABILITY).is_some_and(|value| value == "quorum"));
         let quorum: BTreeSet<_> = quorum.map(|topic| topic.topic_id).collect();
 
-        let mut inline = None;
-        if !quorum.is_empty() && services.client.has_level(level::INLINE_RATE).await? {
-            inline = Some(services.client.idempotent_command(DescribeInlineUsage { month }).await?);
+        if !quorum.is_empty() {
+            let inline = services.client.idempotent_command(DescribeInlineUsage { month }).await?;
+            spare_small_appends(&mut usage, &quorum, &inline);
         }
-        spare_small_appends(&mut usage, &quorum, inline.as_ref());
     }
     Ok(Json(usage))
 }
@@ -84,13 +83,13 @@ pub(crate) async fn describe(
 ///
 /// A topic with `append.durability=quorum` whose uploaded bytes are unknown keeps as many as large appends would need. No topic gets more than one
 /// for each record in this way: the rest has stored small appends.
-fn spare_small_appends(usage: &mut UsageResponse, quorum: &BTreeSet<TopicId>, inline: Option<&InlineUsage>) {
+fn spare_small_appends(usage: &mut UsageResponse, quorum: &BTreeSet<TopicId>, inline: &InlineUsage) {
     let mut spared = StoreRequests::default();
     let mut uploads = Vec::with_capacity(usage.topics.len());
     for topic in &mut usage.topics {
         let mut uploaded = Some(topic.traffic.bytes_in);
         if quorum.contains(&topic.topic_id) {
-            uploaded = inline.and_then(|inline| uploaded_bytes(topic, inline));
+            uploaded = uploaded_bytes(topic, inline);
         }
         let upload = Traffic { bytes_in: uploaded.unwrap_or(0), ..topic.traffic };
         uploads.push(upload);

@@ -13,7 +13,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::queue::named;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{DeleteWakeup, PutWakeup, WakeupDescription, check_wakeup};
+use carnax_rpc::{DeleteWakeup, ListWakeups, PutWakeup, WakeupDescription, check_wakeup};
 use http::{HeaderMap, StatusCode};
 
 use super::topics::{self, PathTopic};
@@ -54,11 +54,10 @@ pub(crate) async fn put(
     let wakeup = match &for_queue {
         Some(queue) => {
             caller.check(Operation::Read, Resource::Group(queue.as_str()))?;
-            services.client.check_queues().await?;
-            let put = services.client.put_wakeup(command).await;
+            let put = services.client.idempotent_command(command).await;
             put.map_err(|error| named(queue, error.into_problem()))?
         }
-        None => services.client.put_wakeup(command).await?,
+        None => services.client.idempotent_command(command).await?,
     };
     Ok(Json(QueueWakeupResponse { wakeup, for_queue }))
 }
@@ -72,7 +71,7 @@ pub(crate) async fn list(
     State(services): State<Arc<Services>>,
     PathTopic(topic): PathTopic,
 ) -> Result<Json<QueueWakeupsResponse>, Failure> {
-    let list = services.client.list_wakeups(topic).await?;
+    let list = services.client.query(ListWakeups { topic }).await?;
     let queues = list.queues.unwrap_or_default();
     let response = |wakeup: WakeupDescription| QueueWakeupResponse {
         for_queue: queues.get(&wakeup.name).cloned(),

@@ -15,7 +15,7 @@ use crate::actions::Action;
 use crate::api::ApiState;
 use crate::confluent;
 
-/// Before the path of a route, it asks for a dry run in a way that no earlier version executes.
+/// Before the path of a route, it asks for a dry run in a way that a server without dry runs for the route cannot execute.
 const DRY_RUN_PREFIX: &str = "/dry-run";
 
 /// A route of the API.

@@ -18,7 +18,7 @@ use crate::broker::AdvertisedAddress;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BrokerList {
     brokers: Vec<ListedBroker>,
-    /// The number of ranks. Without it, all frontends are active and lead the partitions that earlier versions name.
+    /// The number of ranks. Until the metadata leader reports one, all frontends are active.
     ranks: Option<u32>,
     /// The positions of the active brokers of each zone, by rank.
     zones: BTreeMap<String, Vec<usize>>,

@@ -245,7 +245,6 @@ fn refused(server: &KafkaServer, api: &'static str, problem: Problem) -> Refusal
     let error = match (describe_cluster::refused(server, api, &problem), problem.code) {
         (_, ErrorCode::TooLarge) => KafkaError::PolicyViolation,
         (_, ErrorCode::Unauthenticated) => KafkaError::ClusterAuthorizationFailed,
-        (_, ErrorCode::FeatureLevelTooLow) => KafkaError::UnsupportedVersion,
         (error, _) => error,
     };
     (error, problem.detail)

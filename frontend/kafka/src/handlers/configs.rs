@@ -98,11 +98,10 @@ async fn describe_one(
         ConfigResource::BROKER => {
             server_config::broker(server).await.map_err(|problem| refused(server, &problem))?
         }
-        ConfigResource::GROUP if share::queues::are_possible(server).await => {
+        ConfigResource::GROUP => {
             let of_queue = share::config::describe(server, name).await?;
             [server_config::group(server), of_queue, server_config::share_group(server)].concat()
         }
-        ConfigResource::GROUP => server_config::group(server),
         _ => Vec::new(),
     };
     Ok(Described::Complete(configs))

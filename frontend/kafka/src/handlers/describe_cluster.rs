@@ -31,7 +31,7 @@ pub(crate) async fn brokers(
     if let Some(error) = request.endpoint_error {
         return failed(error);
     }
-    let Some(cluster_id) = server.cluster().await.id else { return failed(KafkaError::RequestTimedOut) };
+    let Some(cluster_id) = server.cluster_id().await else { return failed(KafkaError::RequestTimedOut) };
     let brokers = server.brokers.get().await;
     let controller = brokers.nearest(server.brokers.node_id(), "", client::id::zone(client_id));
     let operations = || authorized::operations(caller, Resource::Cluster);

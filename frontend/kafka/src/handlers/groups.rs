@@ -29,18 +29,16 @@ use crate::error;
 use crate::server::{KafkaServer, report};
 
 /// Checks a permission and the name of a group.
-pub(super) async fn check_group(
-    server: &KafkaServer,
+pub(super) fn check_group(
     caller: &Caller,
     operation: Operation,
     group: &str,
 ) -> Result<GroupName, KafkaError> {
-    possible_group(server, caller, operation, group).await?.ok_or(KafkaError::InvalidGroupId)
+    possible_group(caller, operation, group)?.ok_or(KafkaError::InvalidGroupId)
 }
 
 /// Checks a permission. Returns none if no group can have the name.
-async fn possible_group(
-    server: &KafkaServer,
+fn possible_group(
     caller: &Caller,
     operation: Operation,
     group: &str,
@@ -48,10 +46,7 @@ async fn possible_group(
     if caller.check(operation, Resource::Group(group)).is_err() {
         return Err(KafkaError::GroupAuthorizationFailed);
     }
-    let Ok(name) = group.parse() else { return Ok(None) };
-    let Err(problem) = server.services.client.check_group_name(&name).await else { return Ok(Some(name)) };
-    let error = failure(server, "group request", &problem);
-    if problem.code == ErrorCode::FeatureLevelTooLow { Ok(None) } else { Err(error) }
+    Ok(group.parse().ok())
 }
 
 /// The description of a group, if it exists.

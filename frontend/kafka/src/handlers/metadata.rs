@@ -124,7 +124,7 @@ async fn with_leaders(
     MetadataResponse {
         controller_id: leaders.list.nearest(server.brokers.node_id(), "", leaders.zone).node_id,
         brokers: leaders.brokers(),
-        cluster_id: server.cluster().await.id,
+        cluster_id: server.cluster_id().await,
         topics,
     }
 }

@@ -146,9 +146,5 @@ async fn partition_counts(
 
 fn refused(server: &KafkaServer, problem: &Problem) -> KafkaError {
     report(server, "partitions", problem);
-    match problem.code {
-        // The metadata nodes have an earlier version.
-        ErrorCode::RouteNotFound => KafkaError::UnsupportedVersion,
-        code => error::topic(code),
-    }
+    error::topic(problem.code)
 }

@@ -26,7 +26,6 @@ use carnax_kafka::message::produce::{
 use carnax_kafka::{ApiKey, KafkaError, Uuid};
 use carnax_rpc::Predecessor;
 use carnax_rpc::acl::Operation;
-use carnax_rpc::level::BATCH_LINKS;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
@@ -96,10 +95,8 @@ pub(crate) async fn submit(
 ) -> impl Future<Output = (ProduceResponse, Duration)> + Send + use<> {
     let mut failures = Failures { server: Arc::clone(server), version, detail_bytes_left: DETAIL_BYTES_MAX };
     let bytes_max = server.services.settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
-    let transactional_id = match &request.transactional_id {
-        Some(id) => Some(Box::pin(producer_id::transactional_id(server, caller, id)).await),
-        None => None,
-    };
+    let transactional_id =
+        request.transactional_id.as_ref().map(|id| producer_id::transactional_id(caller, id));
     let mut rules = Rules::new(version, request.acks, transactional_id, bytes_max);
 
     // A client that expects no response would not send the records again.
@@ -110,7 +107,6 @@ pub(crate) async fn submit(
     } else {
         find_topics(server, caller, &request.topics).await
     };
-    let cluster = server.cluster().await;
 
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
@@ -127,7 +123,7 @@ pub(crate) async fn submit(
             let index = partition.index;
             let records = partition.records.as_deref().unwrap_or_default();
             let arrival = Arrival { name: name_of(topic, &name), topic, partition: index, records };
-            let batch = predecessors.note(arrival, cluster.has_level(BATCH_LINKS)).await;
+            let batch = predecessors.note(arrival).await;
             noted.push(batch);
 
             partitions.push(match checked_append(&found, &mut rules, partition, batch) {
@@ -156,10 +152,7 @@ pub(crate) async fn submit(
             if appends.iter().any(|append| append.topic.mirror.is_some()) {
                 forwarded = Box::pin(forward::divert(server, &mut appends)).await;
             }
-            let producers = cluster.check_producers();
-            accept
-                .submit_partitions(appends, &producers, memory, caller.account(), sender.request.sending)
-                .await
+            accept.submit_partitions(appends, memory, caller.account(), sender.request.sending).await
         }
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };
@@ -229,7 +222,7 @@ async fn results(
                 Ok(index) => index,
                 Err(answered) => {
                     if let Some(batch) = batch {
-                        predecessors.note_result(batch, answered.error == KafkaError::None, None);
+                        predecessors.note_result(batch, answered.error == KafkaError::None);
                     }
                     partitions.push(answered);
                     continue;
@@ -243,9 +236,7 @@ async fn results(
                 Err(refused) => Err(refused.into()),
             };
             if let Some(batch) = batch {
-                let is_new = result.as_ref().is_ok_and(|appended| !appended.is_duplicate);
-                let stored_in = found.as_ref().filter(|_| is_new).map(|topic| topic.id);
-                predecessors.note_result(batch, result.is_ok(), stored_in);
+                predecessors.note_result(batch, result.is_ok());
             }
             if let (Err(Failure { error: KafkaError::UnknownTopicOrPartition, .. }), Some(outdated)) =
                 (&result, &found)
@@ -302,18 +293,6 @@ fn for_producer(
         let detail = "batch with old sequence numbers after an undeletion or a restore: retry to confirm it";
         return Err(Problem::new(ErrorCode::Unavailable, detail));
     }
-
-    // Below level 16, the nodes take all old sequence numbers for duplicates, and clients take those for successes.
-    let is_old =
-        result.as_ref().is_ok_and(|appended| appended.is_duplicate && appended.base_offset.is_none());
-    let result = if is_old && !batch.sends_ahead {
-        Err(Problem::new(
-            ErrorCode::SequenceGap,
-            "batch with old sequence numbers: restart the producer, unless it raises its epoch",
-        ))
-    } else {
-        result
-    };
 
     // After a gap, librdkafka would send the predecessor again under a new epoch, although it may be stored.
     let has_predecessor = !batch.predecessor.is_some_and(Predecessor::is_absent);

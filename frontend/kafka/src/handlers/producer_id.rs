@@ -9,8 +9,8 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use carnax_rpc::OpenKafkaProducer;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{OpenKafkaProducer, level};
 
 use crate::server::{KafkaServer, report};
 use crate::{error, throttle};
@@ -18,32 +18,12 @@ use crate::{error, throttle};
 /// How long a new producer waits for its quota. Then its client asks again.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Checks that the cluster has transactions.
-///
-/// # Errors
-/// `feature_level_too_low`, or `no_quorum` while the level is unknown.
-pub(crate) async fn check_level(server: &KafkaServer) -> Result<(), Problem> {
-    if server.services.client.has_level(level::TRANSACTIONS).await? {
-        return Ok(());
-    }
-    let detail = format!(
-        "transactions are not supported below feature level {}: run `carnax cluster upgrade`",
-        level::TRANSACTIONS
-    );
-    Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
-}
-
 /// Checks that the caller can use a transactional id. It needs the permission that a group of this name would.
 ///
 /// # Errors
-/// `forbidden`, `malformed`, and those of [`check_level`].
-pub(crate) async fn transactional_id(
-    server: &KafkaServer,
-    caller: &Caller,
-    id: &str,
-) -> Result<TransactionalId, Problem> {
+/// `forbidden`, `malformed`.
+pub(crate) fn transactional_id(caller: &Caller, id: &str) -> Result<TransactionalId, Problem> {
     caller.check(Operation::Write, Resource::TransactionalId(id))?;
-    check_level(server).await?;
     id.parse().map_err(|error| Problem::new(ErrorCode::Malformed, error))
 }
 

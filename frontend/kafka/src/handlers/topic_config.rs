@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_core::topic::{
-    ConfigEntries, IgnoredEntry, KafkaValue, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, nearest_entries,
-};
+use carnax_core::topic::{ConfigEntries, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::configs::{ConfigType, DescribedConfig};
 use carnax_rpc::mirror::{FOLLOWING, ORIGIN, Phase};
-use carnax_rpc::{Call, REPLICATION_FACTOR, TIMESTAMP_LIMIT_SET, TopicConfig, TopicDescription, ValueType};
+use carnax_rpc::{
+    Call, IgnoredEntry, REPLICATION_FACTOR, TIMESTAMP_LIMIT_SET, TopicConfig, TopicDescription, ValueType,
+    nearest_entries,
+};
 
 use crate::error::Refusal;
 use crate::server::KafkaServer;
@@ -53,7 +53,7 @@ pub(crate) fn translate(given: impl IntoIterator<Item = (String, Option<String>)
         let is_default = value.as_ref() == DEFAULTS.get(TIMESTAMP_AFTER_MAX);
         changes.insert(TIMESTAMP_LIMIT_SET.to_owned(), is_default.then(|| true.to_string()));
     }
-    // Below feature level 12, a reset would remove the limit.
+    // A reset stores this default. With its value, `apply` recognizes a reset that changes nothing.
     if let Some(reset @ None) = changes.get_mut(TIMESTAMP_AFTER_MAX) {
         *reset = DEFAULTS.get(TIMESTAMP_AFTER_MAX).cloned();
     }
@@ -71,7 +71,7 @@ pub(crate) fn apply(current: &ConfigEntries, changes: &Changes) -> Result<Config
     let mut checked = nearest_entries(&entries);
     // Only the metadata nodes can check stored entries of a later version.
     checked.retain(|name, _| changes.contains_key(name) || TopicConfig::level_of(name).is_some());
-    TopicConfig::check(&checked).map_err(|error| Refusal::new(KafkaError::InvalidConfig, &error))?;
+    TopicConfig::from_entries(&checked).map_err(|error| Refusal::new(KafkaError::InvalidConfig, &error))?;
     Ok(entries)
 }
 
@@ -80,29 +80,12 @@ pub(crate) fn values(changes: &Changes) -> ConfigEntries {
     changes.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect()
 }
 
-/// Sends a command with checked changes. If the cluster refuses it, it is sent again with what clusters of lower feature
-/// levels can store, so that tools keep working during an upgrade.
-pub(crate) async fn send<C: Call<Reply = TopicDescription> + Clone>(
+/// Sends a command that creates or alters a topic, and caches the result.
+pub(crate) async fn send(
     server: &KafkaServer,
-    changes: Changes,
-    command: impl Fn(Changes) -> C,
+    command: impl Call<Reply = TopicDescription>,
 ) -> Result<TopicDescription, Problem> {
-    let plain = without_notes(changes.clone());
-    let oldest = with_nearest_values(&plain);
-    let mut forms = vec![changes.clone(), plain, oldest];
-    forms.dedup();
-    let client = &server.services.client;
-    let mut result = client.command(command(changes)).await.map_err(CommandError::into_problem);
-    // Nodes of an earlier version know neither the names nor the values.
-    let is_too_old =
-        |problem: &Problem| matches!(problem.code, ErrorCode::FeatureLevelTooLow | ErrorCode::InvalidValue);
-    for reduced in forms.into_iter().skip(1) {
-        if !result.as_ref().is_err_and(is_too_old) {
-            break;
-        }
-        result = client.command(command(reduced)).await.map_err(CommandError::into_problem);
-    }
-    let topic = result?;
+    let topic = server.services.client.command(command).await.map_err(CommandError::into_problem)?;
     server.services.topics.insert(&topic);
     Ok(topic)
 }
@@ -185,56 +168,14 @@ fn spell(name: &str, value: String) -> String {
     if text.contains('.') { text } else { text.replace('E', ".0E") }
 }
 
-/// The changes with their nearest values, and without the new entries that have no effect.
-fn with_nearest_values(changes: &Changes) -> Changes {
-    let mut reduced = Changes::new();
-    for (name, value) in changes {
-        let is_default = value.clone().is_none_or(|value| DEFAULTS.get(name) == Some(&spell(name, value)));
-        let is_new = TopicConfig::level_of(name) == Some(12);
-        if is_new && (is_default || IgnoredEntry::find(name).is_some()) {
-            continue;
-        }
-        let nearest = value.as_ref().and_then(|value| KafkaValue::parse(name, value));
-        reduced.insert(name.clone(), nearest.map(|value| value.nearest).or_else(|| value.clone()));
-    }
-    reduced
-}
-
 #[cfg(test)]
 mod tests {
-    use carnax_core::topic::MAX_COMPACTION_LAG;
-
     use super::*;
-
-    fn changes(entries: &[(&str, Option<&str>)]) -> Changes {
-        entries.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned))).collect()
-    }
 
     #[test]
     fn an_entry_of_a_later_version_is_described_as_text() {
         let described = describe(&[("later.entry".to_owned(), "word".to_owned())].into());
         let entry = described.iter().find(|entry| entry.name == "later.entry").unwrap();
         assert_eq!((entry.value.as_str(), entry.config_type), ("word", ConfigType::String));
-    }
-
-    #[test]
-    fn a_cluster_below_level_12_gets_every_change_that_has_an_effect() {
-        let given = translate(changes(&[
-            ("max.message.bytes", Some("10485760")),
-            ("retention.ms", None),
-            ("segment.bytes", Some("1048576")),
-            ("table.mode", Some("off")),
-            (MAX_COMPACTION_LAG, None),
-            (TIMESTAMP_AFTER_MAX, None),
-            (TIMESTAMP_BEFORE_MAX, Some(NO_LIMIT)),
-        ]));
-        let expected = changes(&[
-            ("max.message.bytes", Some("8388608")),
-            ("retention.ms", None),
-            (TIMESTAMP_AFTER_MAX, Some("3600000")),
-        ]);
-        assert_eq!(with_nearest_values(&without_notes(given)), expected);
-        let limit = changes(&[(MAX_COMPACTION_LAG, Some("5"))]);
-        assert_eq!(with_nearest_values(&limit), limit, "a limit is refused, not dropped");
     }
 }

@@ -153,7 +153,7 @@ async fn create_one(
         config.entry(TIMESTAMP_AFTER_MAX.to_owned()).or_insert_with(|| DEFAULTS[TIMESTAMP_AFTER_MAX].clone());
         return Ok(NewTopic { id: Uuid::default(), partitions, config });
     }
-    let command = |changes: Changes| CreateTopic {
+    let command = CreateTopic {
         name: name.clone(),
         token: caller.account().cloned(),
         partitions,
@@ -161,11 +161,8 @@ async fn create_one(
     };
     let change = Change::new("topic.create", format_args!("topic/{name}"))
         .with(json!({"partitions": partitions, "config": config}));
-    let created = server
-        .services
-        .change(caller, change, topic_config::send(server, changes, command))
-        .await
-        .map_err(refused)?;
+    let created =
+        server.services.change(caller, change, topic_config::send(server, command)).await.map_err(refused)?;
     if !created.newly_created {
         return Err(exists());
     }

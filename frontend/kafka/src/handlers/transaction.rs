@@ -93,7 +93,7 @@ impl ProducerRequest<'_> {
     }
 
     async fn next_pair(self, id: &str, request: &InitProducerIdRequest) -> Result<ProducerPair, KafkaError> {
-        let id = self.id(id).await?;
+        let id = self.id(id)?;
         let pair = match (request.producer_id, request.producer_epoch) {
             (-1, -1) => None,
             (-1, _) | (_, -1) => return Err(KafkaError::InvalidRequest),
@@ -118,7 +118,7 @@ impl ProducerRequest<'_> {
         if self.server.hand_over.redirects_producer(self.software) {
             return Err(KafkaError::NotCoordinator);
         }
-        let (id, pair) = self.producer(producer).await?;
+        let (id, pair) = self.producer(producer)?;
         let _request = self.server.waiting_producers.receive(&id, None);
         let mut partitions = Vec::new();
         let mut has_failed = false;
@@ -161,7 +161,7 @@ impl ProducerRequest<'_> {
     }
 
     async fn try_to_end(self, request: &EndTxnRequest) -> Result<ProducerPair, KafkaError> {
-        let (id, pair) = self.producer(&request.producer).await?;
+        let (id, pair) = self.producer(&request.producer)?;
         let raises_epoch = self.version >= NEW_EPOCH_VERSION;
         let transaction = self.numbers.known(pair.producer).filter(|_| !raises_epoch);
         let command =
@@ -176,17 +176,17 @@ impl ProducerRequest<'_> {
         Ok(ended.status.pair)
     }
 
-    async fn producer(
+    fn producer(
         self,
         producer: &TransactionalProducer,
     ) -> Result<(TransactionalId, ProducerPair), KafkaError> {
         let pair =
             ProducerPair { producer: KafkaProducerId(producer.producer_id), epoch: producer.producer_epoch };
-        Ok((self.id(&producer.transactional_id).await?, pair))
+        Ok((self.id(&producer.transactional_id)?, pair))
     }
 
-    async fn id(self, id: &str) -> Result<TransactionalId, KafkaError> {
-        let checked = producer_id::transactional_id(self.server, self.caller, id).await;
+    fn id(self, id: &str) -> Result<TransactionalId, KafkaError> {
+        let checked = producer_id::transactional_id(self.caller, id);
         checked.map_err(|problem| self.failure(&problem))
     }
 

@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use carnax_core::http::{QueueResponse, TransactionResponse};
-use carnax_core::metadata::GroupSummary;
+use carnax_core::http::{GroupSummary, QueueResponse, TransactionResponse};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;

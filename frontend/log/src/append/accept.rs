@@ -25,7 +25,7 @@ use carnax_core::id::TopicId;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::{SchemaValidation, TopicName};
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::memory::reserve;
 use carnax_frontend_base::cpu_bound::{run_blocking, with_bytes};
 use carnax_frontend_base::metadata_client::schemas::Schemas;
@@ -33,7 +33,7 @@ use carnax_frontend_base::metadata_client::topics::{
     FoundTopic, Topic, Topics, TopicsByName, WantedTopic, resolved_topic,
 };
 use carnax_platform::requests::Cause;
-use carnax_rpc::OnceKey;
+use carnax_rpc::SchemaValidation;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -100,15 +100,6 @@ impl Accept {
     ) -> Result<(Appended, TopicsByName), Problem> {
         let started = tokio::time::Instant::now();
         let _in_progress = self.context.in_progress.token();
-        // Older nodes would ignore the key.
-        if let Deduplication::Once { once, .. } = request.deduplication {
-            let feature = match once.keep_millis {
-                OnceKey::WHILE_PENDING => "once_ms=0",
-                OnceKey::UNTIL_START => "once_until=start",
-                _ => "the parameter once",
-            };
-            Box::pin(self.context.client.check_level(once.level(), feature)).await?;
-        }
         let names = request.topic_names();
         let mut topics = self.resolve(request, &names, false).await?;
         let by_topic = request.bytes_by_topic();

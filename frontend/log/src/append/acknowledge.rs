@@ -9,7 +9,6 @@ use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::health::fault::NOT_ATTEMPTED;
-use carnax_frontend_base::metadata_client::described;
 use carnax_platform::requests::Cause;
 use carnax_rpc::{AppendedSlice, ProducerStamp, UnitOutcome, UnitSlice};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -69,7 +68,7 @@ impl UnitAck {
         match outcome {
             UnitOutcome::Accepted { slices, append_time } => self.accepted(slices, append_time, false),
             UnitOutcome::Duplicate { slices, append_time } => self.accepted(slices, append_time, true),
-            UnitOutcome::Refused(problem) => self.failed(&described(problem)),
+            UnitOutcome::Refused(problem) => self.failed(&problem.described()),
         }
     }
 

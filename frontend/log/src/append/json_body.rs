@@ -104,7 +104,8 @@ fn malformed(detail: impl std::fmt::Display) -> Problem {
 
 /// Adds the number of the line or the record to the detail.
 pub(crate) fn located(unit: &str, number: usize, problem: Problem) -> Problem {
-    Problem { detail: format!("{unit} {number}: {}", problem.detail), ..problem }
+    let detail = format!("{unit} {number}: {}", problem.detail);
+    problem.with_detail(detail)
 }
 
 /// Decodes a record of a request whose path contains the topic.

@@ -12,14 +12,13 @@ mod savings;
 mod uploads;
 
 use std::collections::VecDeque;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_rpc::{ProducerStamp, level};
+use carnax_rpc::ProducerStamp;
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -62,8 +61,6 @@ struct AppendPipeline {
     allowance: Option<BoxFuture<'static, Result<(), ClaimError>>>,
     has_claimed_allowance: bool,
     inline: InlineBudget,
-    /// Whether there was an append to a topic with `append.durability=quorum`. Until then, the level is not queried.
-    has_seen_quorum: bool,
     next_number: u64,
     /// In the order of closing, without the segments that are being committed.
     in_flight: VecDeque<InFlightSegment>,
@@ -82,9 +79,6 @@ pub fn run_pipeline(
     submissions: mpsc::Receiver<SubmissionGroup>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let client = Arc::clone(&context.client);
-        // Keeps `level_seen` current until the cluster has the last level that affects small appends.
-        let mut upgraded = pin!(client.wait_for_level(level::INLINE_RATE).fuse());
         let mut pipeline = AppendPipeline::new(context, submissions);
         loop {
             let next_timer = pipeline.advance();
@@ -99,7 +93,6 @@ pub fn run_pipeline(
             };
             tokio::select! {
                 biased;
-                () = &mut upgraded, if pipeline.has_seen_quorum => {}
                 (committer, result) = completed(&mut pipeline.session_call) => {
                     pipeline.session_call = None;
                     pipeline.committer = Some(committer);
@@ -146,7 +139,6 @@ impl AppendPipeline {
             allowance: None,
             has_claimed_allowance: false,
             inline: InlineBudget::new(inline_rate),
-            has_seen_quorum: false,
             next_number: 0,
             in_flight: VecDeque::new(),
             uploads: FuturesUnordered::new(),

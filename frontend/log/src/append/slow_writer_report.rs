@@ -44,7 +44,7 @@ async fn report(context: Arc<AppendContext>, writers: Vec<Writer>) {
             "the PUT budget slows down {writer}, because the saved budget is spent: {remedies}"
         ));
     }
-    // Nodes of earlier versions do not know the call. The next window reports again.
+    // The next window reports again.
     if let Err(error) = context.client.idempotent_command(ExchangeNotices { notices }).await {
         tracing::debug!(?error, "failed to report slow writers");
     }

@@ -129,7 +129,7 @@ fn commit_bytes_without_slices(commit: &UnitCommit) -> usize {
         + effect_bytes(commit)
 }
 
-/// Upper bound of the size of the transaction and the settlement, also in the form of feature level 12.
+/// Upper bound of the size of the transaction and the settlement.
 fn effect_bytes(commit: &UnitCommit) -> usize {
     let settlement = commit.settlement.as_ref().map_or(0, |settlement| {
         SETTLEMENT_COMMIT_BYTES

@@ -24,7 +24,7 @@ use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::keys::{
     CHECKED_PARTITIONS_MAX, CheckedKeys, LocateKey, NoteCheckedKeys, StrayRange, key_hash,
 };
-use carnax_rpc::{DescribeTopic, FetchFrom, TopicDescription, TopicRef, level};
+use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 use tokio::time::{Instant, sleep};
 
 use super::key_scan::RangeScan;
@@ -38,8 +38,6 @@ const OPTIONAL_BYTES_MAX: u64 = 8 * 1024 * 1024;
 const TRANSACTION_WAIT_MAX: Duration = Duration::from_secs(5);
 const TRANSACTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const NAMED_PARTITIONS_MAX: usize = 20;
-const INCOMPLETE: &str = "the other partitions were not searched completely; if partitions were added or a producer lacks \
-    partitioner=murmur2_random, read them with the parameter partition, add search=true, or run `carnax cluster upgrade`";
 
 /// The partition of a key, and where else it may have a value.
 #[derive(Debug, Clone)]
@@ -51,19 +49,13 @@ pub struct KeyPlace {
     key: Bytes,
     others: Vec<StrayRange>,
     newest_from: Option<Offset>,
-    /// Below feature level 16: the bytes of `others`, which are then all other partitions.
-    untracked_bytes: Option<u64>,
-    /// Whether a read goes on although `others` were not searched, as it may below feature level 16.
-    is_unsearched: bool,
 }
 
 impl KeyPlace {
     /// Adds what a client must know about the other partitions to its result.
     pub fn annotate(&self, fetched: &mut Fetched, from: FetchFrom) {
-        let has_value = fetched.key_records().iter().any(|(_, record)| record.value.is_some());
         let Some(filter) = &mut fetched.filter else { return };
-        filter.warning = (self.is_unsearched && !has_value).then_some(INCOMPLETE);
-        if from == FetchFrom::Latest && filter.records.is_empty() && self.untracked_bytes.is_none() {
+        if from == FetchFrom::Latest && filter.records.is_empty() {
             filter.other_partitions = self.json_members();
         }
     }
@@ -82,7 +74,6 @@ impl KeyPlace {
         match from {
             _ if self.others.is_empty() => false,
             FetchFrom::Latest => false,
-            FetchFrom::Offset(offset) if self.untracked_bytes.is_some() => offset == Offset::ZERO,
             FetchFrom::Offset(offset) => self.newest_from.is_none_or(|newest| offset <= newest),
             FetchFrom::Earliest | FetchFrom::Timestamp(_) | FetchFrom::Last(_) => true,
         }
@@ -123,46 +114,29 @@ impl Fetch {
 
     async fn locate_key_now(&self, name: &TopicName, key: &Bytes) -> Result<KeyPlace, Problem> {
         let topic = TopicRef { name: name.clone(), id: None };
-        if self.client.has_level(level::KEY_PLACEMENT).await? {
-            let location = self.client.query(LocateKey { topic, hash: key_hash(key) }).await?;
-            let place = self.place(&location.topic, key);
-            return Ok(KeyPlace { others: location.others, newest_from: location.newest_from, ..place });
-        }
-
-        let described = self.client.query(DescribeTopic { topic, with_offsets: true }).await?;
-        let mut place = self.place(&described, key);
-        let mut bytes = 0;
-        for (partition, offsets) in (0..).map(PartitionIndex).zip(&described.offsets) {
-            if partition != place.partition && offsets.log_start < offsets.high_watermark {
-                let from = offsets.log_start;
-                let until = offsets.high_watermark;
-                place.others.push(StrayRange { partition, from, until, is_confirmed: true });
-                bytes += offsets.bytes;
-            }
-        }
-        Ok(KeyPlace { untracked_bytes: Some(bytes), ..place })
+        let location = self.client.query(LocateKey { topic, hash: key_hash(key) }).await?;
+        let topic = self.topics.insert(&location.topic);
+        Ok(KeyPlace {
+            partition: partition_of(key, topic.partition_count),
+            topic,
+            searched_bytes: 0,
+            key: key.clone(),
+            others: location.others,
+            newest_from: location.newest_from,
+        })
     }
 
-    /// Makes sure that a read from a position misses no value. `is_requested` is the parameter `search`.
+    /// Makes sure that a read from a position misses no value.
     ///
     /// # Errors
     /// `conflict` if the key has a value elsewhere, or may have one; `unavailable` while a check is unfinished. The records are
     /// not returned instead, because clients continue with only an offset.
-    pub async fn check_other_partitions(
-        &self,
-        place: &mut KeyPlace,
-        from: FetchFrom,
-        is_requested: bool,
-    ) -> Result<(), Problem> {
+    pub async fn check_other_partitions(&self, place: &mut KeyPlace, from: FetchFrom) -> Result<(), Problem> {
         if !place.may_miss(from) {
             // The SDKs search by themselves, and get shorter ranges with each of their calls.
             if let Err(problem) = self.check_keys(place, OPTIONAL_BYTES_MAX).await {
                 tracing::debug!(%problem, "failed to check the partitions of keys");
             }
-            return Ok(());
-        }
-        if !is_requested && place.untracked_bytes.is_some_and(|bytes| bytes > OPTIONAL_BYTES_MAX) {
-            place.is_unsearched = true;
             return Ok(());
         }
 
@@ -184,31 +158,16 @@ impl Fetch {
             return Ok(());
         }
 
-        if current.untracked_bytes.is_none() {
-            let mut added = current.clone();
-            for range in &mut added.others {
-                let earlier = known.others.binary_search_by_key(&range.partition, |range| range.partition);
-                range.from = earlier.map_or(range.from, |index| range.from.max(known.others[index].until));
-            }
-            added.others.retain(|range| range.from < range.until);
-            self.search_key(&mut added, Timestamp::MIN).await?;
+        let mut added = current.clone();
+        for range in &mut added.others {
+            let earlier = known.others.binary_search_by_key(&range.partition, |range| range.partition);
+            range.from = earlier.map_or(range.from, |index| range.from.max(known.others[index].until));
         }
+        added.others.retain(|range| range.from < range.until);
+        self.search_key(&mut added, Timestamp::MIN).await?;
+
         *known = current;
         Ok(())
-    }
-
-    fn place(&self, topic: &TopicDescription, key: &Bytes) -> KeyPlace {
-        let topic = self.topics.insert(topic);
-        KeyPlace {
-            partition: partition_of(key, topic.partition_count),
-            topic,
-            searched_bytes: 0,
-            key: key.clone(),
-            others: Vec::new(),
-            newest_from: None,
-            untracked_bytes: None,
-            is_unsearched: false,
-        }
     }
 
     /// Shortens the unchecked ranges, here and in the metadata. Returns false if there are none, or another request does that.
@@ -279,10 +238,6 @@ impl Fetch {
         }
         match open.first() {
             None => Ok(()),
-            Some(_) if place.untracked_bytes.is_some() => {
-                place.is_unsearched = true;
-                Ok(())
-            }
             Some(_) if place.has_unchecked() => Err(unchecked(place)),
             Some(first) => Err(place.refusal(Reason::KeyMayBeElsewhere, too_large(place, &open), *first)),
         }

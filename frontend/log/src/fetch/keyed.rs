@@ -27,15 +27,10 @@ use super::{Fetch, FetchRequest, Fetched};
 /// The header of the last record of a key.
 const END_HEADER: &[u8] = b"end";
 
-/// The HTTP header with [`KeyFilter::warning`].
-pub const WARNING_HEADER: &str = "carnax-warning";
-
 /// The records of a key in the offsets that a fetch has read.
 #[derive(Debug, Clone)]
 pub struct KeyFilter {
     pub partition: PartitionIndex,
-    /// Why a response without records does not show that the topic has none. Needs no escaping in JSON.
-    pub warning: Option<&'static str>,
     /// Members of a JSON response about the other partitions that may have the key, each followed by a comma.
     pub(super) other_partitions: String,
     pub(super) records: KeyRecords,
@@ -170,7 +165,6 @@ impl Fetched {
     pub(super) fn of_key(&self, decoded: &RecordsByKey, request: &FetchRequest, topic: Arc<Topic>) -> Self {
         let filter = KeyFilter {
             partition: request.partition,
-            warning: None,
             other_partitions: String::new(),
             records: request.key.as_ref().map(|key| decoded.get(key)).unwrap_or_default(),
             read_bytes: self.bytes(),

@@ -108,7 +108,6 @@ impl Fetch {
         &self,
         plan: &FetchPlan,
         request: &FetchRequest,
-        log_append_time: bool,
         reader: Reader,
     ) -> Result<SliceRead, ReadFailure> {
         let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
@@ -139,7 +138,7 @@ impl Fetch {
                 }
                 bytes += length;
                 records += fetched.records_from(plan.start);
-                fetched.append_time = append_time(&slice, log_append_time);
+                fetched.append_time = append_time(&slice);
                 all.next_offset = fetched.end_offset();
                 all.batches.push(fetched);
             }
@@ -297,11 +296,8 @@ fn is_read_whole(slice: &PlannedSlice, from: Offset, max_bytes: u64) -> bool {
 }
 
 /// The timestamp of all records of a slice, if the topic used the append time.
-///
-/// `log_append_time` is the current topic configuration. It is used only if a metadata node of an earlier version does
-/// not report the configuration at the time of the append.
-pub(super) fn append_time(slice: &PlannedSlice, log_append_time: bool) -> Option<Timestamp> {
-    let stamped = slice.timestamp_type.map_or(log_append_time, |kind| kind == TimestampType::LogAppendTime);
+pub(super) fn append_time(slice: &PlannedSlice) -> Option<Timestamp> {
+    let stamped = slice.timestamp_type == Some(TimestampType::LogAppendTime);
     (stamped && !slice.rewritten).then_some(slice.append_time)
 }
 

@@ -92,14 +92,7 @@ impl Fetch {
             for slice in &plan.slices {
                 let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
                 let found = self
-                    .first_record(
-                        SliceSource::of(&plan, slice),
-                        on,
-                        plan.start,
-                        &topic,
-                        Timestamp::MIN,
-                        reader,
-                    )
+                    .first_record(SliceSource::of(&plan, slice), on, plan.start, Timestamp::MIN, reader)
                     .await;
                 if let Some((_, timestamp)) = found.map_err(ReadFailure::into_problem)? {
                     return Ok(Position { offset: plan.start, timestamp: Some(timestamp) });
@@ -143,7 +136,7 @@ impl Fetch {
             lookup.topic_id = Some(plan.topic_id);
             request.topic_id = Some(plan.topic_id);
             let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
-            match self.search(&plan, on, topic, time, request.key.is_some()).await {
+            match self.search(&plan, on, time, request.key.is_some()).await {
                 Ok(Some(position)) => return Ok(position),
                 Ok(None) => {}
                 Err(ReadFailure::Missing(_)) if !planned_again => {
@@ -171,18 +164,17 @@ impl Fetch {
         &self,
         plan: &FetchPlan,
         on: TopicPartition,
-        topic: &Topic,
         time: Timestamp,
         is_selective: bool,
     ) -> Result<Option<Position>, ReadFailure> {
         let reader = Reader::random(ReaderKind::of(plan, u64::MAX)).selective(is_selective);
         for slice in &plan.slices {
-            let latest = append_time(slice, topic.log_append_time).unwrap_or_else(|| max_timestamp(slice));
+            let latest = append_time(slice).unwrap_or_else(|| max_timestamp(slice));
             if latest < time {
                 continue;
             }
             if let Some((offset, timestamp)) =
-                self.first_record(SliceSource::of(plan, slice), on, plan.start, topic, time, reader).await?
+                self.first_record(SliceSource::of(plan, slice), on, plan.start, time, reader).await?
             {
                 return Ok(Some(Position { offset, timestamp: Some(timestamp) }));
             }
@@ -196,13 +188,12 @@ impl Fetch {
         source: SliceSource<'_>,
         on: TopicPartition,
         start: Offset,
-        topic: &Topic,
         time: Timestamp,
         reader: Reader,
     ) -> Result<Option<(Offset, Timestamp)>, ReadFailure> {
         let slice = source.slice;
         let mut from = start.max(slice.base_offset);
-        if let Some(append_time) = append_time(slice, topic.log_append_time) {
+        if let Some(append_time) = append_time(slice) {
             return Ok((from < slice.end_offset).then_some((from, append_time)));
         }
         // Usually, the first batch that is read has the record.

@@ -212,15 +212,9 @@ impl Fetched {
             .filter
             .as_ref()
             .map(|filter| format!("\"partition\":{},{}", filter.partition, filter.other_partitions));
-        let warning = self
-            .filter
-            .as_ref()
-            .and_then(|filter| filter.warning)
-            .map(|text| format!("\"warning\":\"{text}\","));
         let tail = format!(
-            "],{}{}\"next_offset\":{next_offset},\"high_watermark\":{},\"log_start_offset\":{},\"caught_up\":{},\"topic_id\":\"{}\"}}",
+            "],{}\"next_offset\":{next_offset},\"high_watermark\":{},\"log_start_offset\":{},\"caught_up\":{},\"topic_id\":\"{}\"}}",
             partition.unwrap_or_default(),
-            warning.unwrap_or_default(),
             self.high_watermark,
             self.log_start,
             self.caught_up(next_offset),

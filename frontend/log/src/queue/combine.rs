@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::metadata_client::{MetadataClient, described};
+use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_platform::requests::{Cause, Causes};
 use carnax_platform::rpc::{CallError, Channel};
 use carnax_rpc::{
@@ -17,7 +17,6 @@ use carnax_rpc::{
     ReceiveMessages, ReceiveScope, RepeatedSlices, SettleMessages, StreamCall, WorkerCall, WorkerReply,
 };
 use futures::StreamExt;
-use futures::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -128,33 +127,33 @@ impl Combiner {
         let end = attempts.iter().map(|attempt| attempt.end).max().unwrap_or_else(Instant::now);
         let (calls, mut outcomes): (Vec<_>, Vec<_>) =
             attempts.into_iter().map(|attempt| (attempt.call, Some(attempt.outcome))).unzip();
-        if calls.len() > 1 {
-            let combined = CombinedCalls { calls: calls.clone(), restores_slices: true };
-            match self
-                .client
-                .try_at_leader(|node| exchange(&self.client, node, combined, &mut outcomes, end))
-                .await
-            {
-                Ok(()) => return,
-                // The node has an earlier version.
-                Err(CallError::Refused(problem)) if problem.code == ErrorCode::RouteNotFound => {}
-                Err(error) => {
-                    return outcomes.iter_mut().for_each(|outcome| answer(outcome, Err(error.clone())));
+
+        match <[WorkerCall; 1]>::try_from(calls) {
+            Ok([call]) => {
+                let result = self.send_alone(call, end.duration_since(Instant::now())).await;
+                answer(&mut outcomes[0], result);
+            }
+            Err(calls) => {
+                let combined = CombinedCalls { calls, restores_slices: true };
+                let sent = self
+                    .client
+                    .try_at_leader(|node| exchange(&self.client, node, combined, &mut outcomes, end));
+                if let Err(error) = sent.await {
+                    outcomes.iter_mut().for_each(|outcome| answer(outcome, Err(error.clone())));
                 }
             }
         }
-        let timeout = end.duration_since(Instant::now());
-        let send_alone = async |(call, mut outcome)| {
-            let client = &self.client;
-            let result = match call {
-                WorkerCall::Receive(call) => {
-                    client.try_command(call, timeout).await.map(WorkerReply::Received)
-                }
-                WorkerCall::Settle(call) => client.try_command(call, timeout).await.map(WorkerReply::Settled),
-            };
-            answer(&mut outcome, result);
-        };
-        join_all(calls.into_iter().zip(outcomes).map(send_alone)).await;
+    }
+
+    async fn send_alone(&self, call: WorkerCall, timeout: Duration) -> Outcome {
+        match call {
+            WorkerCall::Receive(call) => {
+                self.client.try_command(call, timeout).await.map(WorkerReply::Received)
+            }
+            WorkerCall::Settle(call) => {
+                self.client.try_command(call, timeout).await.map(WorkerReply::Settled)
+            }
+        }
     }
 
     fn waiting(&self) -> MutexGuard<'_, Option<VecDeque<Attempt>>> {
@@ -178,7 +177,7 @@ async fn exchange(
             let (position, result) = reply?;
             let result = result.map(|reply| repeated.restore(reply));
             if let Some(outcome) = outcomes.get_mut(position) {
-                answer(outcome, result.map_err(|problem| described(problem).into()));
+                answer(outcome, result.map_err(|problem| problem.described().into()));
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use carnax_core::id::{MessageId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
-use carnax_rpc::{FindOnceRecords, LeasedRange, OnceKey, ReadableRange, level};
+use carnax_rpc::{FindOnceRecords, LeasedRange, OnceKey, ReadableRange};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
@@ -55,9 +55,6 @@ impl QueueEngine {
     ) -> BoxFuture<'_, Result<Option<Vec<MessageId>>, Problem>> {
         Box::pin(async move {
             let client = &self.components.client;
-            if !client.has_level(level::JOB_IDENTITY).await? {
-                return Ok(None);
-            }
             let found = client.query(FindOnceRecords { topic: job.on.topic, digest: once.digest }).await?;
             let lost = self.lost_records(found.records).await?;
             Ok((found.job != Some(job) || !lost.is_empty()).then_some(lost))

@@ -12,7 +12,7 @@ use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     ClaimMessages, DescribeQueue, LeaseId, LeaseRef, MessageRange, MessagesSettled, PutQueue, QueueConfig,
-    QueueOrder, QueueReset, QueueStart, ResetQueue, SettleAction, SettleMessages, Settlement, redrive_queue,
+    QueueOrder, QueueStart, SettleAction, SettleMessages, Settlement, redrive_queue,
 };
 
 /// All requests share a lease, so that they do not end each other's. Only the first acknowledgement of a message succeeds.
@@ -43,7 +43,7 @@ impl<'a> Progress<'a> {
     ///
     /// # Errors
     /// `conflict` if another queue has its name.
-    pub(super) async fn has_topic(&self, topic: &TopicName) -> Result<bool, Problem> {
+    async fn has_topic(&self, topic: &TopicName) -> Result<bool, Problem> {
         let Self { queue, client, .. } = self;
         match client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await {
             Ok(known) if config().iter().any(|(name, value)| known.config.get(*name) != Some(value)) => {
@@ -91,15 +91,9 @@ impl<'a> Progress<'a> {
         let settle = SettleMessages { queue: self.queue.clone(), settlements, release: None };
         self.client.idempotent_command(settle).await.map_err(CommandError::into_problem)
     }
-
-    pub(super) async fn finish_all(&self) -> Result<(), Problem> {
-        let (to, token) = (QueueReset::All(QueueStart::Latest), self.caller.account().cloned());
-        let reset = ResetQueue { queue: self.queue.clone(), to, only_if_empty: false, token };
-        self.client.command(reset).await.map(drop).map_err(CommandError::into_problem)
-    }
 }
 
-/// The settings that the CLI expects.
+/// The settings by which a stored queue of this kind is recognized.
 fn config() -> BTreeMap<&'static str, String> {
     BTreeMap::from([
         (QueueConfig::LEASE_MS, "5000".to_owned()),

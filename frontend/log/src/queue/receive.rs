@@ -11,14 +11,13 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::health::requests::{intended_wait, note_failed_attempt};
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{
-    KeyHashes, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange, ReceiveMessages,
-    ReturnLeases, SettleAction, level,
+    LeaseId, LeasedRange, MessageRange, MessagesReceived, ReceiveMessages, ReturnLeases, SettleAction,
 };
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
-use super::read::{LeasedRead, READ_TIME_MAX, Times, read_keys, read_within};
+use super::read::{LeasedRead, READ_TIME_MAX, read_keys, read_within};
 use super::{Attempt, Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named, uncancelled};
 use crate::fetch::selected::ReadLimits;
 
@@ -51,7 +50,7 @@ impl Next {
             || !reply.unread.is_empty()
             || reply.due_in_ms == Some(0);
         let due_in = reply.due_in_ms.map(Duration::from_millis);
-        match reply.refusal.clone().map(Problem::with_released_reason) {
+        match reply.refusal.clone() {
             _ if has_work && may_retry => Self::Retry,
             _ if has_work => Self::Respond,
             Some(refusal) if refusal.reason() == Some(Reason::QueueFull) => {
@@ -174,7 +173,8 @@ impl QueueEngine {
                 (Next::Respond, _) | (Next::Wait(_), None) => false,
                 (Next::Refuse(problem), _) => return Err(problem),
                 (Next::Retry, _) => {
-                    (command.keys, command.times) = self.read_ahead(reply.read_ahead).await?;
+                    (command.keys, command.times) =
+                        read_keys(&self.components.fetch, reply.read_ahead).await?;
                     if command.keys.is_empty() {
                         refill.await?;
                     }
@@ -217,16 +217,7 @@ impl QueueEngine {
             return Ok(());
         };
         let call = self.components.client.idempotent_command(ReturnLeases { queue: queue.clone(), leases });
-        match Box::pin(call).await.map_err(CommandError::into_problem) {
-            Err(problem) if problem.code != ErrorCode::RouteNotFound => Err(problem),
-            _ => Ok(()),
-        }
-    }
-
-    async fn read_ahead(&self, ranges: Vec<ReadableRange>) -> Result<(Vec<KeyHashes>, Times), Problem> {
-        let (keys, times) = read_keys(&self.components.fetch, ranges).await?;
-        let sends_times = !times.is_empty() && self.components.client.has_level(level::SCHEDULING).await?;
-        Ok((keys, if sends_times { times } else { Times::new() }))
+        Box::pin(call).await.map(drop).map_err(CommandError::into_problem)
     }
 
     /// Makes one attempt. It always ends, and gives the messages back if the client has gone meanwhile.

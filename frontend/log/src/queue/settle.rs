@@ -5,7 +5,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
     LeaseId, LeaseRef, MessageRange, MessagesSettled, SettleAction, SettleMessages, Settlement,
-    UnitSettlement, Unsettled, UnsettledReason, level,
+    UnitSettlement, Unsettled, UnsettledReason,
 };
 use futures::future::BoxFuture;
 
@@ -45,12 +45,7 @@ impl QueueEngine {
     /// `queue_not_found`, and the errors of a command. Lost leases are in the reply.
     pub fn settle(&self, request: SettleMessages) -> BoxFuture<'_, Result<MessagesSettled, Problem>> {
         Box::pin(async move {
-            let SettleMessages { queue, mut settlements, release } = request;
-            if settlements.iter().any(Settlement::needs_retry_level)
-                && !self.components.client.has_level(level::QUEUE_RETRIES).await?
-            {
-                settlements.iter_mut().for_each(downgrade);
-            }
+            let SettleMessages { queue, settlements, release } = request;
             let can_be_dead = |settlement: &Settlement| {
                 matches!(
                     settlement.action,
@@ -73,14 +68,6 @@ impl QueueEngine {
             }
             Ok(MessagesSettled { unsettled })
         })
-    }
-}
-
-/// Below level 13, queues have no backoff and no error texts.
-fn downgrade(settlement: &mut Settlement) {
-    settlement.error = None;
-    if let SettleAction::Retry { default_delay_ms } = settlement.action {
-        settlement.action = SettleAction::Release { delay_ms: default_delay_ms };
     }
 }
 

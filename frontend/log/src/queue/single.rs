@@ -22,12 +22,12 @@ use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
     ChangeMessages, ChangeResult, DescribeQueue, FindMessages, FindOnceKey, FoundMessage, KeyHashes,
-    ListedRange, MessageChange, MessageHistory, MessageRange, MessageState, MessageStatus, OnceKey,
-    QueueConfig, QueueDescription, ReadableRange, UnsettledReason, level, refused_id,
+    ListedRange, MessageChange, MessageHistory, MessageRange, MessageStatus, OnceKey, QueueDescription,
+    ReadableRange, UnsettledReason, refused_id,
 };
 use futures::future::BoxFuture;
 
-use super::page::{Content, Entry, Page, readable_topics};
+use super::page::{Content, Entry, Page};
 use super::progress::Progress;
 use super::{QueueEngine, named};
 
@@ -41,10 +41,6 @@ pub struct Messages<'a> {
     pub queue: &'a GroupName,
     pub caller: &'a Caller,
 }
-
-/// The dead letters of a queue that is about to be purged.
-#[derive(Debug)]
-pub struct PurgedLetters<'a>(Option<(Progress<'a>, TopicName)>);
 
 #[derive(Debug)]
 pub struct Message {
@@ -152,26 +148,6 @@ impl<'a> Messages<'a> {
         })
     }
 
-    /// Checks a purge. Returns the dead letters to discard before its command, which does that itself from feature level 16 on.
-    pub fn plan_purge(self) -> BoxFuture<'a, Result<PurgedLetters<'a>, Problem>> {
-        Box::pin(async move {
-            let queue = self.describe_own().await?;
-            let topic = queue.config.get(QueueConfig::DEAD_LETTER_TOPIC).and_then(|name| name.parse().ok());
-            let Some(topic) = topic.filter(|_| queue.dead_letters > 0) else {
-                return Ok(PurgedLetters(None));
-            };
-            // The letters belong to the queue then, so a purge needs the same permissions as a reset or a deletion.
-            if self.client().has_level(level::QUEUES_OWN_LETTERS).await? {
-                return Ok(PurgedLetters(None));
-            }
-
-            readable_topics(&queue, MessageState::Dead, self.caller)?;
-            let progress = Progress::of(self.queue, self.client(), self.caller)?;
-            progress.has_topic(&topic).await?;
-            Ok(PurgedLetters(Some((progress, topic))))
-        })
-    }
-
     /// Describes the queue if the caller may read all its topics, including those of share consumers.
     pub async fn describe_own(self) -> Result<QueueDescription, Problem> {
         let queue =
@@ -274,16 +250,6 @@ impl<'a> Messages<'a> {
 
     fn client(self) -> &'a MetadataClient {
         &self.queues.components.client
-    }
-}
-
-impl PurgedLetters<'_> {
-    pub fn discard(&self) -> BoxFuture<'_, Result<(), Problem>> {
-        Box::pin(async move {
-            let Some((progress, topic)) = &self.0 else { return Ok(()) };
-            progress.put(topic).await?;
-            progress.finish_all().await
-        })
     }
 }
 

@@ -17,7 +17,6 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_kafka::client::groups::ListedGroup;
-use carnax_rpc::level;
 use carnax_rpc::mirror::{
     DescribeMirroredGroup, GroupChange, GroupStatus, ListAwaitedGroups, Mirror, MirrorChange, MirrorId,
     Place, Position, TopicStatus, WAIT,
@@ -117,11 +116,7 @@ impl<'a> Groups<'a> {
                 }
                 self.store(&mut group, &positions).await?;
             }
-            let change = match self.mirrors.client.has_level(level::MIRROR_TAKES_GROUPS).await? {
-                true => GroupChange::Take { source_total },
-                false => GroupChange::Move(Place::Here),
-            };
-            group.change(change).await?;
+            group.change(GroupChange::Take { source_total }).await?;
             tracing::info!(mirror = self.mirror.name, group = %name, "group taken from the source");
             Ok(())
         })
@@ -204,9 +199,9 @@ impl<'a> Groups<'a> {
             && (reads_topics || positions.is_empty() || group.status.positions.iter().any(is_promoted))
         {
             let checked = self.check_moved(&group).await;
-            return checked.map_err(|problem| Problem {
-                detail: format!("group {name}: {}", problem.detail),
-                ..problem
+            return checked.map_err(|problem| {
+                let detail = format!("group {name}: {}", problem.detail);
+                problem.with_detail(detail)
             });
         }
         if !reads_topics {

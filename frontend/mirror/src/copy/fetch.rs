@@ -11,7 +11,6 @@ use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_log::append::accept::copy::PartitionCopy;
 use carnax_kafka::KafkaError;
 use carnax_kafka::client::records::FetchedPartition;
-use carnax_rpc::level;
 use carnax_rpc::mirror::UnitCopy;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -109,10 +108,6 @@ pub(super) async fn fetch(part: &Part, broker: i32, cursors: Vec<Cursor>, bytes:
         }
     });
 
-    let has_holes = copies.iter().any(|one| !one.copy.holes.is_empty());
-    if has_holes && !part.mirrors.client.has_level(level::COPIED_HOLES).await.unwrap_or(false) {
-        copies.iter_mut().for_each(|one| one.copy.holes.clear());
-    }
     for (one, commit) in owners.into_iter().zip(part.mirrors.accept.submit_copies(copies, permit).await) {
         let share = Arc::clone(&share);
         one.commit = Some(commit.inspect(|_| drop(share)).boxed());

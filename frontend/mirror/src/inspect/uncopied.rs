@@ -273,7 +273,7 @@ impl Survey<'_> {
         if theirs.is_empty() {
             return;
         }
-        // Nodes of version 0.4 lack the query.
+        // After a failure, everything that the source has is reported as missing.
         let own = match self.occasion {
             Occasion::Verify | Occasion::Preview => {
                 self.mirrors.client.query(CountUncopied { holder: holder.clone() }).await.unwrap_or_default()

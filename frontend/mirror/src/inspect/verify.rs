@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::{ConfigEntries, TopicName, nearest_entries};
+use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_kafka::client::cluster::Topic;
-use carnax_rpc::TopicConfig;
 use carnax_rpc::mirror::{Mirror, READ_ONLY, TopicStatus};
+use carnax_rpc::{TopicConfig, nearest_entries};
 use futures::future::{BoxFuture, try_join_all};
 
 use super::findings::{Findings, MirrorFinding};

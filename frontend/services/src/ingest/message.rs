@@ -144,7 +144,7 @@ impl IngestMessage {
         values.chain(types).collect()
     }
 
-    /// Omits types and binary attributes, as version 0.4 does: either version may get a message that the other has stored.
+    /// Omits types and binary attributes. Stored hashes lack them, and a repeated message must have the same hash.
     fn hash(&self) -> [u8; 16] {
         let texts = self.attributes.iter();
         let texts = texts.filter_map(|(name, attribute)| Some((name.clone(), attribute.text()?.to_owned())));

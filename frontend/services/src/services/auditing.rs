@@ -266,7 +266,7 @@ impl Services {
             let memory = reserve(&self.audit.memory, values.iter().map(String::len).sum())?;
             if !has_topic.load(Ordering::Relaxed) {
                 let opened = self.client.idempotent_command(OpenAudit {}).await;
-                if or_unavailable(opened.map_err(CommandError::into_problem))? != AuditState::On {
+                if opened.map_err(CommandError::into_problem)? != AuditState::On {
                     return Ok(());
                 }
                 has_topic.store(true, Ordering::Relaxed);
@@ -301,18 +301,10 @@ impl Services {
 
     pub fn query_audit_state(&self) -> BoxFuture<'_, Result<AuditState, Problem>> {
         Box::pin(async move {
-            let state = or_unavailable(self.client.query(DescribeAudit {}).await)?;
+            let state = self.client.query(DescribeAudit {}).await?;
             *self.audit.state() = Some((state, self.clock.monotonic()));
             Ok(state)
         })
-    }
-}
-
-/// A cluster with a node of version 0.3 has no audit log.
-fn or_unavailable(answer: Result<AuditState, Problem>) -> Result<AuditState, Problem> {
-    match answer {
-        Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(AuditState::Unavailable),
-        answer => answer,
     }
 }
 

@@ -4,42 +4,29 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::id::{CommitNumber, SessionId};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply};
 use carnax_platform::rpc::Router;
-use carnax_rpc::{
-    ColumnsCommitted, CommitColumns, CommitExtendedSegments, CommitSegments, SegmentsCommitted,
-};
+use carnax_rpc::{ColumnsCommitted, CommitColumns, CommitSegments, SegmentsCommitted};
 
 use super::{CommitFault, Inner};
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
-    let (plain, columns, extended) = (Arc::clone(inner), Arc::clone(inner), Arc::clone(inner));
-    router
-        .unary(move |request: CommitSegments| {
-            commit(Arc::clone(&plain), (request.session, request.number), Command::CommitSegments(request))
-        })
-        .unary(move |request: CommitColumns| {
-            let request = CommitSegments::try_from(request).unwrap();
-            let numbered = (request.session, request.number);
-            let committed = commit(Arc::clone(&columns), numbered, Command::CommitSegments(request));
-            async move { Ok(ColumnsCommitted::from(&committed.await?)) }
-        })
-        .unary(move |request: CommitExtendedSegments| {
-            let numbered = (request.commit.session, request.commit.number);
-            commit(Arc::clone(&extended), numbered, Command::CommitExtendedSegments(request))
-        })
+    let plain = Arc::clone(inner);
+    let columns = Arc::clone(inner);
+    router.unary(move |request| commit(Arc::clone(&plain), request)).unary(move |request: CommitColumns| {
+        let committed = commit(Arc::clone(&columns), CommitSegments::try_from(request).unwrap());
+        async move { Ok(ColumnsCommitted::from(&committed.await?)) }
+    })
 }
 
 /// A request that has arrived is applied even if the client disconnects.
-async fn commit(
-    inner: Arc<Inner>,
-    numbered: (SessionId, CommitNumber),
-    mut command: Command,
-) -> Result<SegmentsCommitted, Problem> {
+async fn commit(inner: Arc<Inner>, mut request: CommitSegments) -> Result<SegmentsCommitted, Problem> {
+    let strip = *inner.strip_unit.lock().unwrap();
+    request.segments.iter_mut().flat_map(|segment| &mut segment.units).for_each(strip);
+
     let applying = async move {
-        inner.commits.lock().unwrap().push(numbered);
+        inner.commits.lock().unwrap().push((request.session, request.number));
         let fault = inner.commit_faults.lock().unwrap().pop_front();
         match fault {
             Some(CommitFault::LoseRequest) => pending().await,
@@ -48,8 +35,7 @@ async fn commit(
             Some(CommitFault::LoseReply) | None => {}
         }
         inner.check_quorum()?;
-        command.drop_newer_hints(inner.log().level);
-        let reply = inner.apply(command);
+        let reply = inner.apply(Command::CommitSegments(request));
         if let Some(CommitFault::LoseReply) = fault {
             pending::<()>().await;
         }

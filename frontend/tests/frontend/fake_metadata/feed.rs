@@ -3,12 +3,11 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::SentTails;
 use carnax_platform::rpc::{RequestStream, Router};
-use carnax_rpc::{CommitNotice, FeedNotice, PartitionNotice, WatchCommits, WatchPartitions, WatchedSubjects};
+use carnax_rpc::{CommitNotice, FeedNotice, PartitionNotice, WatchPartitions, WatchedSubjects};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::sync::{broadcast, watch};
@@ -18,9 +17,7 @@ use super::{FakeMetadata, Inner};
 pub(super) struct Feed {
     notices: Mutex<broadcast::Sender<CommitNotice>>,
     is_silent: AtomicBool,
-    /// Whether only the feed of all commits is available, as in earlier versions.
-    lacks_watched_feed: AtomicBool,
-    /// Whether feeds ignore the wish for tails, as in version 0.6.
+    /// Whether feeds ignore the wish for tails.
     lacks_tails: AtomicBool,
     /// Whether changes to the watched partitions are delayed.
     delays_changes: watch::Sender<bool>,
@@ -35,7 +32,6 @@ impl Default for Feed {
         Self {
             notices: Mutex::new(broadcast::channel(1_024).0),
             is_silent: AtomicBool::default(),
-            lacks_watched_feed: AtomicBool::default(),
             lacks_tails: AtomicBool::default(),
             delays_changes: watch::Sender::default(),
             sent: AtomicU64::default(),
@@ -60,12 +56,7 @@ impl FakeMetadata {
         self.inner.feed.notices.lock().unwrap().receiver_count() > 0
     }
 
-    /// Offers only the feed of all commits, as earlier versions do.
-    pub fn disable_watched_feed(&self) {
-        self.inner.feed.lacks_watched_feed.store(true, Ordering::SeqCst);
-    }
-
-    /// Gives partitions that are watched from now on no tails, as version 0.6 does.
+    /// Gives partitions that are watched from now on no tails.
     pub fn disable_tails(&self) {
         self.inner.feed.lacks_tails.store(true, Ordering::SeqCst);
     }
@@ -100,36 +91,13 @@ impl Feed {
 }
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
-    let for_all = Arc::clone(inner);
-    let for_watched = Arc::clone(inner);
-    router
-        .server_stream(move |_: WatchCommits| {
-            let inner = Arc::clone(&for_all);
-            async move { Ok(all_commits(inner)) }
-        })
-        .bidirectional::<WatchPartitions, _, _>(move |changes| {
-            let inner = Arc::clone(&for_watched);
-            async move {
-                if inner.feed.lacks_watched_feed.load(Ordering::SeqCst) {
-                    return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
-                }
-                Ok(watched_commits(inner, changes))
-            }
-        })
+    let inner = Arc::clone(inner);
+    router.bidirectional::<WatchPartitions, _, _>(move |changes| {
+        std::future::ready(Ok(watched_commits(Arc::clone(&inner), changes)))
+    })
 }
 
 type Notices<T> = BoxStream<'static, Result<T, Problem>>;
-
-fn all_commits(inner: Arc<Inner>) -> Notices<CommitNotice> {
-    let receiver = inner.feed.subscribe();
-    let first = CommitNotice { applied: inner.log().applied, lagged: false, partitions: Vec::new() };
-    let notices = futures::stream::unfold((receiver, inner), |(mut receiver, inner)| async move {
-        let notice = receiver.recv().await.ok()?;
-        inner.feed.sent.fetch_add(1, Ordering::SeqCst);
-        Some((Ok(notice), (receiver, inner)))
-    });
-    futures::stream::iter([Ok(first)]).chain(notices).boxed()
-}
 
 fn watched_commits(inner: Arc<Inner>, changes: RequestStream<WatchPartitions>) -> Notices<FeedNotice> {
     let delayed = inner.feed.delays_changes.subscribe();
@@ -183,7 +151,7 @@ impl WatchedFeed {
 
         request.tails &= !self.inner.feed.lacks_tails.load(Ordering::SeqCst);
         let notice = self.notice(Vec::new(), &request);
-        request.apply_to(&mut self.watched);
+        self.watched.change(&request);
         Ok(notice)
     }
 

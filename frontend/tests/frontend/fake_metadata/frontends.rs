@@ -1,20 +1,18 @@
-//! The frontends that serve Kafka clients, and those that work. Until a test enables them, the node answers like an earlier version.
+//! The frontends that serve Kafka clients, and those that work. Until a test enables the list, frontends do not learn of each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::Router;
 use carnax_rpc::outcome::Outcomes;
-use carnax_rpc::released::ReportLoad;
 use carnax_rpc::{
-    AnnounceFrontend, ExchangeNotices, FrontendNotices, FrontendReported, HealthReported, LiveFrontend,
-    LiveFrontends, RankedFrontends, ReportFrontend, ReportHealth,
+    BrokerState, ExchangeNotices, FrontendNotices, FrontendReported, LiveFrontend, LiveFrontends,
+    RankedFrontends, ReportFrontend,
 };
 
-use super::{FakeMetadata, Inner};
+use super::{FakeMetadata, Inner, handler};
 
 #[derive(Default)]
 pub(super) struct Frontends {
@@ -33,7 +31,7 @@ impl FakeMetadata {
         self.inner.frontends.is_enabled.store(true, Ordering::SeqCst);
     }
 
-    /// Lists frontends, accepts reports of the load, and answers them with a number of ranks.
+    /// Lists frontends, and answers their reports with a number of ranks.
     pub fn rank_frontends(&self, ranks: u32) {
         self.list_frontends();
         *self.inner.frontends.ranks.lock().unwrap() = Some(ranks);
@@ -49,76 +47,66 @@ impl FakeMetadata {
     }
 }
 
-impl Frontends {
-    fn check_enabled(&self) -> Result<(), Problem> {
-        let is_enabled = self.is_enabled.load(Ordering::SeqCst);
-        is_enabled.then_some(()).ok_or_else(|| Problem::new(ErrorCode::RouteNotFound, "unknown call"))
+impl Inner {
+    fn report_frontend(&self, report: &ReportFrontend) -> Result<FrontendReported, Problem> {
+        let brokers = report.broker.as_ref().map(|broker| self.frontends.announce(report.process, broker));
+        let others_work = match &report.health {
+            Some(health) => Some(self.report_health(report, health.works)?),
+            None => None,
+        };
+        Ok(FrontendReported { others_work, brokers, ..FrontendReported::default() })
     }
 
-    fn report(&self, report: &ReportHealth) -> HealthReported {
-        let mut working = self.working.lock().unwrap();
-        working.remove(&report.process);
-        let others_work = Some(!working.is_empty());
-        working.extend(report.works.then_some(report.process));
-        HealthReported { others_work }
-    }
-
-    /// The reports of brokers keep their earlier form.
-    fn report_outcomes(&self, report: &ReportFrontend) -> Result<FrontendReported, Problem> {
-        let mut sums = self.outcomes.lock().unwrap();
-        let known = sums.as_mut().zip(report.outcomes.as_ref());
-        let (sums, reported) = known.ok_or_else(|| Problem::new(ErrorCode::RouteNotFound, "unknown call"))?;
-        for (feature, outcomes) in &reported.features {
-            sums.entry(feature.clone()).or_default().add(outcomes);
+    /// Returns whether another frontend works.
+    fn report_health(&self, report: &ReportFrontend, works: bool) -> Result<bool, Problem> {
+        // A frontend whose outcomes are counted must not withdraw.
+        if let Some(sums) = &mut *self.frontends.outcomes.lock().unwrap() {
+            for (feature, outcomes) in report.outcomes.iter().flat_map(|reported| &reported.features) {
+                sums.entry(feature.clone()).or_default().add(outcomes);
+            }
+            return Ok(false);
         }
-        Ok(FrontendReported { others_work: Some(false), ..FrontendReported::default() })
-    }
+        if !self.frontends.is_enabled.load(Ordering::SeqCst) {
+            return Ok(true);
+        }
 
-    fn report_load(&self, report: ReportLoad) -> Result<RankedFrontends, Problem> {
-        let ranks = *self.ranks.lock().unwrap();
-        ranks.ok_or_else(|| Problem::new(ErrorCode::RouteNotFound, "unknown call"))?;
-        self.last_load.store(report.load, Ordering::SeqCst);
-        Ok(RankedFrontends { live: self.announce(report.frontend)?, ranks })
+        self.check_quorum()?;
+        let mut working = self.frontends.working.lock().unwrap();
+        working.remove(&report.process);
+        let others_work = !working.is_empty();
+        working.extend(works.then_some(report.process));
+        Ok(others_work)
     }
+}
 
-    fn announce(&self, request: AnnounceFrontend) -> Result<LiveFrontends, Problem> {
-        self.check_enabled()?;
-        let AnnounceFrontend { process, address, zone, leaving } = request;
+impl Frontends {
+    fn announce(&self, process: u64, broker: &BrokerState) -> RankedFrontends {
+        let BrokerState { address, zone, leaving, load, .. } = broker.clone();
+        self.last_load.store(load.unwrap(), Ordering::SeqCst);
+
         let mut live = self.live.lock().unwrap();
         if leaving {
             live.remove(&process);
-        } else {
+        } else if self.is_enabled.load(Ordering::SeqCst) {
             live.insert(process, LiveFrontend { address, zone });
         }
+
         let mut frontends: Vec<LiveFrontend> = live.values().cloned().collect();
         frontends.sort();
-        Ok(LiveFrontends { frontends, complete: true })
+        RankedFrontends {
+            live: LiveFrontends { frontends, complete: true },
+            ranks: *self.ranks.lock().unwrap(),
+        }
     }
 }
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
-    let router = router.unary(super::handler(inner, |inner: &Inner, request: &ExchangeNotices| {
-        inner.frontends.check_enabled()?;
-        let mut notices = inner.frontends.notices.lock().unwrap();
-        notices.extend(request.notices.iter().cloned());
-        Ok(FrontendNotices { notices: notices.iter().cloned().collect() })
-    }));
-    let router = router.unary(super::handler(inner, |inner: &Inner, report: &ReportHealth| {
-        inner.frontends.check_enabled()?;
-        inner.check_quorum()?;
-        Ok(inner.frontends.report(report))
-    }));
-    let shared = Arc::clone(inner);
-    let router = router
-        .unary(move |report: ReportFrontend| std::future::ready(shared.frontends.report_outcomes(&report)));
-    let shared = Arc::clone(inner);
-    let router = router.unary(move |report: ReportLoad| {
-        let inner = Arc::clone(&shared);
-        async move { inner.frontends.report_load(report) }
-    });
-    let inner = Arc::clone(inner);
-    router.unary(move |request: AnnounceFrontend| {
-        let inner = Arc::clone(&inner);
-        async move { inner.frontends.announce(request) }
-    })
+    router.unary(handler(inner, Inner::report_frontend)).unary(handler(
+        inner,
+        |inner: &Inner, request: &ExchangeNotices| {
+            let mut notices = inner.frontends.notices.lock().unwrap();
+            notices.extend(request.notices.iter().cloned());
+            Ok(FrontendNotices { notices: notices.iter().cloned().collect() })
+        },
+    ))
 }

@@ -1,9 +1,8 @@
 //! Queues, as the leader serves them: a receive that changes nothing is not applied.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, answer};
@@ -11,8 +10,8 @@ use carnax_platform::rpc::Router;
 use carnax_rpc::{
     ChangeMessages, ClaimMessages, CombinedCalls, DeadLettersTaken, DeclareQueue, DeleteQueue, DeletedQueue,
     DescribeQueue, ForcePutQueue, JoinQueue, LeaveQueue, MessagesReceived, MessagesSettled, PauseQueue,
-    PurgeQueue, PutQueue, PutQueueWakeup, QueueDescription, ReceiveMessages, RedriveMessages, RefillSchedule,
-    RepeatedSlices, ResetQueue, SettleMessages, TakeDeadLetters, WorkerCall, WorkerReply,
+    PurgeQueue, PutQueue, QueueDescription, ReceiveMessages, RedriveMessages, RefillSchedule, RepeatedSlices,
+    ResetQueue, SettleMessages, TakeDeadLetters, WorkerCall, WorkerReply,
 };
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{RwLock, RwLockWriteGuard};
@@ -22,7 +21,6 @@ use super::{FakeMetadata, Inner, command, handler, query, timed_query};
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     combined_calls: AtomicU64,
-    is_released_version: AtomicBool,
     /// Replies to plain settlements wait for it.
     gate: RwLock<()>,
 }
@@ -30,10 +28,6 @@ pub(super) struct Workers {
 impl FakeMetadata {
     pub fn combined_calls(&self) -> u64 {
         self.inner.workers.combined_calls.load(Ordering::SeqCst)
-    }
-
-    pub fn disable_combined_calls(&self) {
-        self.inner.workers.is_released_version.store(true, Ordering::SeqCst);
     }
 
     /// Holds back the replies to plain settlements until the result is dropped.
@@ -65,9 +59,6 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .server_stream(move |CombinedCalls { calls, .. }| {
             let inner = Arc::clone(&combining);
             async move {
-                if inner.workers.is_released_version.load(Ordering::SeqCst) {
-                    return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
-                }
                 inner.workers.combined_calls.fetch_add(1, Ordering::SeqCst);
                 let replies = calls.into_iter().enumerate().map(|(position, call)| {
                     let inner = Arc::clone(&inner);
@@ -145,7 +136,6 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(query(inner, answer::queue_assignment))
         .unary(command!(inner, RefillSchedule => ScheduleRefilled))
         .unary(command!(inner, LeaveQueue => GroupLeft))
-        .unary(command!(inner, PutQueueWakeup => WakeupPut))
 }
 
 fn change(inner: &Inner, queue: &GroupName, command: Command) -> Result<QueueDescription, Problem> {

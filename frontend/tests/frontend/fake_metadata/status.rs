@@ -1,25 +1,65 @@
 //! The status of the cluster.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use carnax_core::id::NodeId;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{FeatureLevel, answer};
-use carnax_rpc::{ClusterStatus, DescribeCluster};
+use carnax_metadata_state::answer;
+use carnax_platform::rpc::Router;
+use carnax_rpc::bucket::{BucketMarked, MarkBucket};
+use carnax_rpc::concern::{Concern, ConcernList, ListConcerns};
+use carnax_rpc::{AuditState, ClusterSettings, ClusterStatus, DescribeAudit, DescribeCluster, level};
 
-use super::{FakeMetadata, Inner};
+use super::{FakeMetadata, Inner, handler};
 
-impl FakeMetadata {
-    /// Tells frontends another feature level than the one at which their commands are applied.
-    pub fn report_level(&self, level: u32) {
-        self.inner.reported_level.store(level, Ordering::SeqCst);
+pub(super) struct Status {
+    change: Mutex<fn(&mut ClusterStatus)>,
+    queries: AtomicU64,
+}
+
+impl Default for Status {
+    fn default() -> Self {
+        Self { change: Mutex::new(|_| ()), queries: AtomicU64::new(0) }
     }
 }
 
+impl FakeMetadata {
+    /// Changes the status that frontends get from now on, but not how their commands are applied.
+    pub fn change_status(&self, change: fn(&mut ClusterStatus)) {
+        *self.inner.status.change.lock().unwrap() = change;
+    }
+
+    pub fn status_queries(&self) -> u64 {
+        self.inner.status.queries.load(Ordering::SeqCst)
+    }
+}
+
+/// The fake node has no bucket, so it writes neither marks nor an audit log.
+pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
+    router
+        .unary(handler(inner, Inner::describe_cluster))
+        .unary(handler(inner, |inner: &Inner, _: &ListConcerns| {
+            let concerns = Concern::of_status(&inner.status(), ClusterSettings::default().health_overdue);
+            Ok(ConcernList { concerns, standby: None })
+        }))
+        .unary(handler(inner, |_: &Inner, _: &MarkBucket| {
+            Ok(BucketMarked { location: String::new(), mark: None })
+        }))
+        .unary(handler(inner, |_: &Inner, _: &DescribeAudit| Ok(AuditState::Off)))
+}
+
 impl Inner {
-    pub(super) fn describe_cluster(&self, _: &DescribeCluster) -> Result<ClusterStatus, Problem> {
+    fn describe_cluster(&self, _: &DescribeCluster) -> Result<ClusterStatus, Problem> {
+        self.status.queries.fetch_add(1, Ordering::SeqCst);
+        let mut status = self.status();
+        self.status.change.lock().unwrap()(&mut status);
+        Ok(status)
+    }
+
+    fn status(&self) -> ClusterStatus {
         let status = answer::status(&self.log().state);
-        Ok(ClusterStatus {
+        ClusterStatus {
             cluster: status.cluster,
             incarnation: status.incarnation,
             answered_by: Some(NodeId(1)),
@@ -34,12 +74,12 @@ impl Inner {
             slices: status.slices,
             segments: status.segments,
             disk_full: false,
-            feature_level: Some(self.reported_level.load(Ordering::SeqCst)),
-            feature_level_max: Some(FeatureLevel::CURRENT.0),
+            feature_level: Some(level::CURRENT),
+            feature_level_max: Some(level::CURRENT),
             checksums: None,
             slices_max: None,
             backup_waiting_seconds: None,
             appends_refused: None,
-        })
+        }
     }
 }

@@ -39,10 +39,6 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(handler(inner, |inner: &Inner, request: &DescribeTopic| {
             inner.topic_queries.fetch_add(1, Ordering::SeqCst);
             inner.check_quorum()?;
-            let mut topic = answer::describe_topic(&inner.log().state, request)?;
-            if inner.lacks_isolation.load(Ordering::SeqCst) {
-                topic.ends.clear();
-            }
-            Ok(topic)
+            answer::describe_topic(&inner.log().state, request)
         }))
 }

@@ -39,20 +39,18 @@ async fn one_query_plans_all_partitions_and_an_error_concerns_only_its_partition
         { "topic": "missing", "partition": 0 },
         { "topic": "a", "partition": 0, "offset": 9 },
     ]});
-    for expected_plans in [1, 4] {
-        let plans = frontend.metadata.plan_count();
-        let response = frontend.post("/v1/fetch", request.clone()).await.ok();
-        assert_eq!(frontend.metadata.plan_count() - plans, expected_plans);
-        let expected = [Some(vec!["b0 again"]), Some(vec!["a2"]), Some(vec![]), None, None];
-        assert_eq!(values(&response), expected);
-        let partitions = response["partitions"].as_array().unwrap();
-        assert_eq!((&partitions[1]["topic"], &partitions[1]["partition"]), (&json!("a"), &json!(2)));
-        assert_eq!((&partitions[1]["next_offset"], &partitions[1]["caught_up"]), (&json!(1), &json!(true)));
-        assert_eq!(partitions[3]["error"]["code"], "topic_not_found");
-        assert_eq!(partitions[4]["error"]["code"], "offset_above_high_watermark");
-        // A metadata node of an earlier version plans one partition at a time.
-        frontend.metadata.disable_plans_of_several();
-    }
+
+    let plans = frontend.metadata.plan_count();
+    let response = frontend.post("/v1/fetch", request.clone()).await.ok();
+    assert_eq!(frontend.metadata.plan_count() - plans, 1);
+    let expected = [Some(vec!["b0 again"]), Some(vec!["a2"]), Some(vec![]), None, None];
+    assert_eq!(values(&response), expected);
+    let partitions = response["partitions"].as_array().unwrap();
+    assert_eq!((&partitions[1]["topic"], &partitions[1]["partition"]), (&json!("a"), &json!(2)));
+    assert_eq!((&partitions[1]["next_offset"], &partitions[1]["caught_up"]), (&json!(1), &json!(true)));
+    assert_eq!(partitions[3]["error"]["code"], "topic_not_found");
+    assert_eq!(partitions[4]["error"]["code"], "offset_above_high_watermark");
+
     for (partitions, code) in [
         (json!([]), "invalid_value"),
         (json!([{ "topic": "a", "partition": 0 }, { "topic": "a", "partition": 0 }]), "invalid_value"),

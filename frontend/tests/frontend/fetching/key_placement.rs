@@ -1,17 +1,13 @@
 //! Goal: a read by key is right or refused, wherever the key was put, and each refusal has a way out.
-//! Method: appends to chosen partitions, added partitions, and records from before feature level 16.
+//! Method: appends to chosen partitions, added partitions, and records whose placement was not stored.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::partitioner::partition_of;
-use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::{FaultStore, MemoryStore};
 use serde_json::{Value, json};
 
 use super::streams::Events;
-use crate::frontend::fake_metadata::FakeMetadata;
-use crate::frontend::support::{Frontend, start, start_on_cluster, start_with};
+use crate::frontend::support::{Frontend, start, start_with};
 
 /// More than a request reads in other partitions.
 const LARGE_RECORDS: usize = 45;
@@ -45,7 +41,6 @@ async fn alter(frontend: &Frontend, change: Value) {
 
 async fn values(frontend: &Frontend, key: &str, query: &str) -> Vec<Value> {
     let response = frontend.get(&path(key, query)).await.ok();
-    assert!(response["warning"].is_null(), "{response}");
     response["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect()
 }
 
@@ -55,9 +50,11 @@ async fn refusal(frontend: &Frontend, key: &str, query: &str) -> Value {
     json!([problem["reason"], problem["partition"]])
 }
 
-async fn start_at_level_15() -> Frontend {
-    let store = Arc::new(FaultStore::new(MemoryStore::new()));
-    start_on_cluster(FakeMetadata::start_at(FeatureLevel(15)).await, store, |_| {}).await
+/// Earlier releases have not stored where the keys of an append belong.
+async fn start_without_placement() -> Frontend {
+    let frontend = start().await;
+    frontend.metadata.strip_units(|unit| unit.key_moduli.clear());
+    frontend
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +65,7 @@ async fn a_value_in_another_partition_refuses_reads_until_it_is_moved() {
     append(&frontend, json!({"key": key, "value": "first"})).await;
     append(&frontend, json!({"key": key, "value": "second", "partition": 0})).await;
 
-    for start in ["", "&offset=0", "&offset=1", "&at=1500000000000", "&follow"] {
+    for start in ["", "&search=true", "&offset=0", "&offset=1", "&at=1500000000000", "&follow"] {
         assert_eq!(refusal(&frontend, &key, start).await, json!(["key_elsewhere", 0]), "{start}");
     }
     assert!(values(&frontend, &key_in(&[(2, 6)]), "").await.is_empty());
@@ -107,7 +104,7 @@ async fn a_key_that_returns_to_its_partition_does_not_skip_the_records_in_betwee
 
 #[tokio::test(start_paused = true)]
 async fn a_key_never_reads_as_empty_while_the_advice_is_followed() {
-    for frontend in [start().await, start_at_level_15().await] {
+    for frontend in [start().await, start_without_placement().await] {
         frontend.create_topic("t", 2).await;
         let key = key_in(&[(0, 2)]);
         append(&frontend, json!({"key": key, "value": "current", "partition": 1})).await;
@@ -128,7 +125,7 @@ async fn a_key_never_reads_as_empty_while_the_advice_is_followed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_tombstone_in_another_partition_stops_reads_whatever_its_timestamp_until_the_key_is_moved() {
-    for frontend in [start().await, start_at_level_15().await] {
+    for frontend in [start().await, start_without_placement().await] {
         frontend.create_topic("t", 2).await;
         let key = key_in(&[(0, 2)]);
         append(&frontend, json!({"key": key, "value": "old", "timestamp": 2_000})).await;
@@ -198,14 +195,11 @@ async fn a_search_that_is_too_large_names_the_partitions_to_read() {
 
 #[tokio::test(start_paused = true)]
 async fn records_from_before_the_upgrade_are_checked_once_for_all_frontends() {
-    let frontend = start_at_level_15().await;
+    let frontend = start_without_placement().await;
     frontend.create_topic("t", 2).await;
     let key = key_in(&[(1, 2)]);
     append_large(&frontend, &key_in(&[(0, 2)]), 0).await;
-    assert!(frontend.get(&path(&key, "")).await.header("carnax-warning").contains("cluster upgrade"));
-    assert!(frontend.get(&path(&key, "&at=latest")).await.ok()["other_partitions"].is_null());
 
-    frontend.metadata.raise_level(FeatureLevel::CURRENT);
     let problem = frontend.get(&path(&key, "")).await.problem("unavailable");
     assert!(problem["detail"].as_str().unwrap().contains("retry"), "{problem}");
     assert!(values(&frontend, &key, "").await.is_empty());
@@ -221,14 +215,13 @@ async fn records_from_before_the_upgrade_are_checked_once_for_all_frontends() {
 
 #[tokio::test(start_paused = true)]
 async fn a_value_that_was_misplaced_before_the_upgrade_is_found() {
-    let frontend = start_at_level_15().await;
+    let frontend = start_without_placement().await;
     frontend.create_topic("t", 2).await;
     let key = key_in(&[(1, 2)]);
     append(&frontend, json!({"key": key_in(&[(0, 2)]), "value": "placed"})).await;
     append(&frontend, json!({"key": key, "value": "stray", "partition": 0})).await;
-    assert_eq!(refusal(&frontend, &key, "").await, json!(["key_elsewhere", 0]));
 
-    frontend.metadata.raise_level(FeatureLevel::CURRENT);
+    frontend.metadata.strip_units(|_| ());
     append(&frontend, json!({"key": key_in(&[(0, 2)]), "value": "placed"})).await;
     assert_eq!(refusal(&frontend, &key, "").await, json!(["key_elsewhere", 0]));
     let place = frontend.get(&path(&key, "&at=latest")).await.ok();

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_frontend::Settings;
-use carnax_object_store::{Fault, FaultStore, MemoryStore, Verb};
+use carnax_object_store::{Fault, Verb};
 use http::Request;
 use http_body_util::{BodyExt, Full};
 use serde_json::Value;
 
-use crate::frontend::fake_metadata::FakeMetadata;
 use crate::frontend::network;
 use crate::frontend::support::{Frontend, in_time, start_on_cluster, start_with, wait_until};
 
@@ -253,20 +252,5 @@ async fn a_stream_misses_no_commit_and_gets_no_notices_of_other_partitions() {
         frontend.append(topic, "after").await.unwrap();
         assert_eq!(events.next().await.1["value"], "after");
         assert_eq!(metadata.notices_sent(), sent + 1);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn streams_work_with_metadata_nodes_that_only_offer_the_feed_of_all_commits() {
-    let metadata = FakeMetadata::start().await;
-    metadata.disable_watched_feed();
-    let store = Arc::new(FaultStore::new(MemoryStore::new()));
-    let frontend = start_on_cluster(metadata, store, WITHOUT_HEARTBEATS).await;
-    wait_until("the feed is open", async || frontend.metadata.has_open_feed()).await;
-    for topic in ["a", "b"] {
-        frontend.create_topic(topic, 1).await;
-        let mut events = open_idle_stream(&frontend, topic).await;
-        frontend.append(topic, "x").await.unwrap();
-        assert_eq!(events.next().await.1["value"], "x");
     }
 }

@@ -43,7 +43,7 @@ async fn frontends_share_the_partitions_and_leave_without_losing_responses() {
     first.create_topic("t", 32).await;
     let mut kafka = KafkaClient::connect(&first).await;
     let alone = metadata(&mut kafka, "").await;
-    assert_eq!(alone.brokers.len(), 1, "metadata nodes of an earlier version do not know the others");
+    assert_eq!(alone.brokers.len(), 1);
 
     first.metadata.list_frontends();
     let mut second = start_in("b", Some(&first)).await;

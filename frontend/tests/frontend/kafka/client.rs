@@ -12,13 +12,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::frontend::network;
 use crate::frontend::support::{Frontend, in_time};
 
-pub(super) struct KafkaClient {
+pub(crate) struct KafkaClient {
     pub(super) stream: Connection,
     pub(super) client_id: Option<StrBytes>,
 }
 
 impl KafkaClient {
-    pub(super) async fn connect(frontend: &Frontend) -> Self {
+    pub(crate) async fn connect(frontend: &Frontend) -> Self {
         let stream = network::connect(frontend.kafka.unwrap()).await;
         Self { stream, client_id: None }
     }
@@ -31,7 +31,7 @@ impl KafkaClient {
         kafka
     }
 
-    pub(super) async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub(crate) async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request).await;
         self.receive::<R>(version).await
     }
@@ -60,7 +60,7 @@ impl KafkaClient {
         R::Response::decode(&mut bytes, version).unwrap()
     }
 
-    pub(super) async fn assert_closed(&mut self) {
+    pub(crate) async fn assert_closed(&mut self) {
         let read = in_time("the connection ends", self.stream.read_u8()).await;
         assert!(read.is_err(), "{read:?}");
     }

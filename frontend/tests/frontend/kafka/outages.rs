@@ -1,9 +1,6 @@
 //! Goal: Kafka clients continue after an outage of the metadata nodes: until then, they get no answer that they would take
 //! for permanent.
 
-use std::future::{pending, ready};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -11,8 +8,6 @@ use carnax_core::checksum::crc32c;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::record::Compression;
 use carnax_frontend::Settings;
-use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
-use carnax_rpc::{ClusterStatus, DescribeCluster};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ListGroupsRequest, MetadataRequest, ProduceRequest, SaslAuthenticateRequest,
 };
@@ -20,9 +15,9 @@ use kafka_protocol::messages::{
 use super::client::{KafkaClient, produce};
 use super::{logins, on_any_port, start, start_with};
 use crate::frontend::access::Tokens;
-use crate::frontend::fake_metadata::{CommitFault, FakeMetadata};
+use crate::frontend::fake_metadata::CommitFault;
 use crate::frontend::network;
-use crate::frontend::support::{DEADLINE, batch};
+use crate::frontend::support::batch;
 
 const TIMED_OUT: i16 = 7;
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
@@ -92,32 +87,6 @@ async fn clients_do_not_learn_that_there_are_no_topics() {
         let listed = kafka.call(9, &all).await;
         assert_eq!((listed.brokers.len(), listed.topics.len()), (count, count), "{listed:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn requests_wait_for_the_feature_level_of_a_cluster_that_is_starting() {
-    let started = FakeMetadata::start().await;
-    let started = Channel::new(network::current(), &started.address, &ChannelSettings::default()).unwrap();
-    let status = started.call(DescribeCluster {}, DEADLINE).await.unwrap();
-    let answers = Arc::new(AtomicU32::new(0));
-    let describe = move |_: DescribeCluster| {
-        // The first answers come from an empty state. The level is too low for idempotent producers, which clients see.
-        let feature_level = (answers.fetch_add(1, Ordering::SeqCst) >= 3).then_some(7);
-        ready(Ok(ClusterStatus { feature_level, ..status.clone() }))
-    };
-    let (starting, address) = network::listen().await;
-    tokio::spawn(serve(starting, Router::new().unary(describe), pending()));
-    let frontend = start_with(|settings| {
-        on_any_port(settings);
-        settings.metadata = vec![address];
-        settings.serves_only_itself = true;
-    })
-    .await;
-    let offered =
-        KafkaClient::connect(&frontend).await.call(3, &ApiVersionsRequest::default()).await.api_keys;
-    let init_producer_id = 22;
-    assert!(offered.iter().all(|api| api.api_key != init_producer_id), "{offered:?}");
-    assert_eq!([offered[0].max_version, offered[1].max_version], [12, 12], "Produce and Fetch name topics");
 }
 
 /// One record of the producer 7 with its sequence as the value.

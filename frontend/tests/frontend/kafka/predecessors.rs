@@ -1,34 +1,29 @@
 //! Goal: the batch of an idempotent producer is stored only directly after its unacknowledged predecessor, and is a duplicate
-//! only if its content matches. The connection keeps the order in a cluster of the previous release too.
+//! only if its content matches.
 //!
 //! The metadata nodes do not know the producer, as after its expiry, so it may begin with any sequence.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::record::{BatchBuilder, Compression, NewRecord};
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::{FaultStore, MemoryStore};
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use serde_json::json;
 
 use super::client::{KafkaClient, text};
 use super::on_any_port;
 use super::outages::{append, numbered, stamped};
-use crate::frontend::fake_metadata::{CommitFault, FakeMetadata};
-use crate::frontend::support::{Frontend, start_on_cluster, wait_until};
+use crate::frontend::fake_metadata::CommitFault;
+use crate::frontend::support::{Frontend, start_with, wait_until};
 
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const OUT_OF_ORDER: i16 = 45;
 const DUPLICATE: i16 = 46;
 const JAVA: &str = "apache-kafka-java";
-const LEVELS: [FeatureLevel; 2] = [FeatureLevel::V0_6, FeatureLevel::CURRENT];
 
-async fn start(level: FeatureLevel) -> Frontend {
-    let metadata = FakeMetadata::start_at(level).await;
-    let frontend = start_on_cluster(metadata, Arc::new(FaultStore::new(MemoryStore::new())), |settings| {
+async fn start() -> Frontend {
+    let frontend = start_with(|settings| {
         on_any_port(settings);
         settings.append.linger = Some(Duration::from_millis(300));
     })
@@ -74,68 +69,62 @@ async fn next_error(kafka: &mut KafkaClient) -> i16 {
 /// librdkafka would take the success of a later batch for that of the refused one.
 #[tokio::test(start_paused = true)]
 async fn no_batch_overtakes_one_that_met_the_limit_of_producers() {
-    for level in LEVELS {
-        let frontend = start(level).await;
-        let mut kafka = connect_as(&frontend, "librdkafka").await;
-        limit_producers(&frontend, "0").await;
-        assert_eq!(append(&mut kafka, 5).await, NOT_ENOUGH_REPLICAS);
+    let frontend = start().await;
+    let mut kafka = connect_as(&frontend, "librdkafka").await;
+    limit_producers(&frontend, "0").await;
+    assert_eq!(append(&mut kafka, 5).await, NOT_ENOUGH_REPLICAS);
 
-        limit_producers(&frontend, "1").await;
-        for sequence in 6..10 {
-            assert_eq!(append(&mut kafka, sequence).await, NOT_ENOUGH_REPLICAS, "{level}");
-        }
-        for sequence in 5..8 {
-            assert_eq!(append(&mut kafka, sequence).await, 0, "{level}");
-        }
-        assert_eq!(frontend.values("t").await, ["5", "6", "7"]);
+    limit_producers(&frontend, "1").await;
+    for sequence in 6..10 {
+        assert_eq!(append(&mut kafka, sequence).await, NOT_ENOUGH_REPLICAS);
     }
+    for sequence in 5..8 {
+        assert_eq!(append(&mut kafka, sequence).await, 0);
+    }
+    assert_eq!(frontend.values("t").await, ["5", "6", "7"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_batch_overtakes_one_that_is_on_its_way_to_a_deleted_topic() {
-    for level in LEVELS {
-        let frontend = start(level).await;
-        let mut kafka = KafkaClient::connect(&frontend).await;
-        assert_eq!(append(&mut kafka, 0).await, 0);
+    let frontend = start().await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    assert_eq!(append(&mut kafka, 0).await, 0);
 
-        frontend.metadata.script([ErrorCode::NoQuorum; 1_000].map(CommitFault::Reject));
-        kafka.send(9, &numbered(1)).await;
-        wait_until("the commit is tried", async || frontend.metadata.commits().len() > 1).await;
-        assert!(frontend.call("DELETE", "/v1/topics/t", &[], "").await.status.is_success());
-        frontend.create_topic("t", 1).await;
-        kafka.send(9, &numbered(2)).await;
-        frontend.metadata.replace_script([]);
+    frontend.metadata.script([ErrorCode::NoQuorum; 1_000].map(CommitFault::Reject));
+    kafka.send(9, &numbered(1)).await;
+    wait_until("the commit is tried", async || frontend.metadata.commits().len() > 1).await;
+    assert!(frontend.call("DELETE", "/v1/topics/t", &[], "").await.status.is_success());
+    frontend.create_topic("t", 1).await;
+    kafka.send(9, &numbered(2)).await;
+    frontend.metadata.replace_script([]);
 
-        assert_ne!(next_error(&mut kafka).await, 0);
-        assert_eq!(next_error(&mut kafka).await, NOT_ENOUGH_REPLICAS, "{level}");
-        for sequence in 1..3 {
-            assert_eq!(append(&mut kafka, sequence).await, 0);
-        }
-        assert_eq!(frontend.values("t").await, ["1", "2"]);
+    assert_ne!(next_error(&mut kafka).await, 0);
+    assert_eq!(next_error(&mut kafka).await, NOT_ENOUGH_REPLICAS);
+    for sequence in 1..3 {
+        assert_eq!(append(&mut kafka, sequence).await, 0);
     }
+    assert_eq!(frontend.values("t").await, ["1", "2"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_first_batches_below_level_16_wait_for_their_predecessor() {
-    for (level, expected) in LEVELS.into_iter().zip([[2, 3], [1, 2]]) {
-        let frontend = start(level).await;
-        let mut kafka = KafkaClient::connect(&frontend).await;
-        for (first, commits) in [0, 5].into_iter().zip(expected) {
-            for sequence in first..first + 5 {
-                kafka.send(9, &numbered(sequence)).await;
-            }
-            for _ in 0..5 {
-                assert_eq!(next_error(&mut kafka).await, 0);
-            }
-            assert_eq!(frontend.metadata.commits().len(), commits, "{level}");
+async fn batches_in_flight_share_a_commit_with_their_predecessor() {
+    let frontend = start().await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for (first, commits) in [(0, 1), (5, 2)] {
+        for sequence in first..first + 5 {
+            kafka.send(9, &numbered(sequence)).await;
         }
+        for _ in 0..5 {
+            assert_eq!(next_error(&mut kafka).await, 0);
+        }
+        assert_eq!(frontend.metadata.commits().len(), commits);
     }
 }
 
 /// The batches 5 and 6 are in flight to a frontend that is paused.
 #[tokio::test(start_paused = true)]
 async fn java_begins_a_sequence_only_with_a_retry() {
-    let frontend = start(FeatureLevel::CURRENT).await;
+    let frontend = start().await;
     let mut kafka = connect_as(&frontend, JAVA).await;
     for (sequence, expected) in [(7, NOT_ENOUGH_REPLICAS), (8, NOT_ENOUGH_REPLICAS), (5, 0), (6, 0), (7, 0)] {
         assert_eq!(append(&mut kafka, sequence).await, expected, "{sequence}");
@@ -147,25 +136,23 @@ async fn java_begins_a_sequence_only_with_a_retry() {
 
 #[tokio::test(start_paused = true)]
 async fn an_old_batch_is_a_duplicate_only_if_its_producer_sends_ahead() {
-    for level in LEVELS {
-        let frontend = start(level).await;
-        let mut kafka = KafkaClient::connect(&frontend).await;
-        for sequence in 0..8 {
-            assert_eq!(append(&mut kafka, sequence).await, 0);
-        }
-
-        let mut java = connect_as(&frontend, JAVA).await;
-        for (sequence, expected) in [(3, 0), (2, DUPLICATE), (0, DUPLICATE)] {
-            assert_eq!(append(&mut java, sequence).await, expected, "{sequence} at {level}");
-        }
-        assert_eq!(send(&mut kafka, 1, "reused", 1_000).await.0, OUT_OF_ORDER, "{level}");
-        assert_eq!(frontend.values("t").await.len(), 8);
+    let frontend = start().await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for sequence in 0..8 {
+        assert_eq!(append(&mut kafka, sequence).await, 0);
     }
+
+    let mut java = connect_as(&frontend, JAVA).await;
+    for (sequence, expected) in [(3, 0), (2, DUPLICATE), (0, DUPLICATE)] {
+        assert_eq!(append(&mut java, sequence).await, expected, "{sequence}");
+    }
+    assert_eq!(send(&mut kafka, 1, "reused", 1_000).await.0, OUT_OF_ORDER);
+    assert_eq!(frontend.values("t").await.len(), 8);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_batch_is_acknowledged_after_a_restart_without_a_new_epoch() {
-    let frontend = start(FeatureLevel::CURRENT).await;
+    let frontend = start().await;
     let mut kafka = KafkaClient::connect(&frontend).await;
     for sequence in 0..8 {
         assert_eq!(append(&mut kafka, sequence).await, 0);
@@ -181,7 +168,7 @@ async fn no_batch_is_acknowledged_after_a_restart_without_a_new_epoch() {
 /// kafkajs does that after it has given up a batch.
 #[tokio::test(start_paused = true)]
 async fn other_records_with_the_numbers_of_the_last_batch_are_stored() {
-    let frontend = start(FeatureLevel::CURRENT).await;
+    let frontend = start().await;
     let mut kafka = KafkaClient::connect(&frontend).await;
     for (sequence, value, offset) in [(0, "a", 0), (0, "b", 1), (0, "a", 0), (0, "b", 1), (1, "c", 2)] {
         assert_eq!(send(&mut kafka, sequence, value, 1_000).await, (0, offset));
@@ -193,7 +180,7 @@ async fn other_records_with_the_numbers_of_the_last_batch_are_stored() {
 
 #[tokio::test(start_paused = true)]
 async fn a_retry_with_new_timestamps_is_stored_once_after_an_undeletion() {
-    let frontend = start(FeatureLevel::CURRENT).await;
+    let frontend = start().await;
     let mut kafka = KafkaClient::connect(&frontend).await;
     assert_eq!(send(&mut kafka, 0, "a", 1_000).await, (0, 0));
 
@@ -206,7 +193,7 @@ async fn a_retry_with_new_timestamps_is_stored_once_after_an_undeletion() {
 
 #[tokio::test(start_paused = true)]
 async fn after_an_undeletion_a_producer_can_restart_but_an_abandoned_batch_is_not_stored() {
-    let frontend = start(FeatureLevel::CURRENT).await;
+    let frontend = start().await;
     let mut abandoned = KafkaClient::connect(&frontend).await;
     let mut kafka = KafkaClient::connect(&frontend).await;
     for sequence in 0..8 {

@@ -4,24 +4,20 @@ mod administration;
 mod member;
 mod tenants;
 
-use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::access::Operation;
 use carnax_core::record::{Batch, BatchBuilder, Compression, DELIVER_AT_HEADER, Header, NewRecord};
 use carnax_core::time::Timestamp;
-use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
-use carnax_rpc::{ClusterStatus, DescribeCluster};
-use kafka_protocol::messages::{ApiVersionsRequest, share_fetch_request};
+use kafka_protocol::messages::share_fetch_request;
 use serde_json::json;
 
 use super::client::{KafkaClient, name, produce};
 use super::{FORBIDDEN, UNKNOWN_TOPIC, on_any_port, start};
 use crate::frontend::access::{Tokens, on_groups, on_topics};
-use crate::frontend::fake_metadata::{FakeMetadata, START};
-use crate::frontend::network;
-use crate::frontend::support::{DEADLINE, Frontend, batch, start_on_cluster, start_with};
+use crate::frontend::fake_metadata::START;
+use crate::frontend::support::{Frontend, batch, start_on_cluster};
 use member::{ACCEPT, Member, REJECT, RELEASE, heartbeat, leased};
 
 const UNKNOWN_MEMBER: i16 = 25;
@@ -226,28 +222,6 @@ async fn a_member_needs_the_group_and_its_topics() {
     assert_eq!(member.kafka.call(1, &fetch).await.responses[0].partitions[0].error_code, FORBIDDEN);
     assert_eq!(member.acknowledge(0, RELEASE).await, FORBIDDEN);
     assert!(allowed.fetch(1, &[]).await.is_empty(), "nothing was released");
-}
-
-#[tokio::test(start_paused = true)]
-async fn share_groups_are_offered_only_from_level_12_on() {
-    let node = FakeMetadata::start().await;
-    let node = Channel::new(network::current(), &node.address, &ChannelSettings::default()).unwrap();
-    let status = node.call(DescribeCluster {}, DEADLINE).await.unwrap();
-    for (level, expected) in [(11, Vec::new()), (12, vec![76, 77, 78, 79, 90, 91, 92])] {
-        let status = ClusterStatus { feature_level: Some(level), ..status.clone() };
-        let describe = move |_: DescribeCluster| ready(Ok(status.clone()));
-        let (listener, address) = network::listen().await;
-        tokio::spawn(serve(listener, Router::new().unary(describe), pending()));
-        let frontend = start_with(|settings| {
-            on_any_port(settings);
-            settings.metadata = vec![address];
-            settings.serves_only_itself = true;
-        })
-        .await;
-        let offered = KafkaClient::connect(&frontend).await.call(3, &ApiVersionsRequest::default()).await;
-        let keys = offered.api_keys.iter().map(|api| api.api_key);
-        assert_eq!(keys.filter(|key| matches!(key, 76..=79 | 90..=92)).collect::<Vec<_>>(), expected);
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,29 +1,25 @@
 //! Goal: on `quorum` topics, a writer that waits goes the cheaper way without a budget, and the others share uploads.
 //! Method: producers with a window of requests, each with a batch of the Java client's size; count the uploads.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::record::Compression;
 use carnax_frontend::Settings;
-use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::{Fault, FaultStore, MemoryStore, Verb};
+use carnax_object_store::{Fault, Verb};
 use kafka_protocol::messages::ProduceRequest;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::{KafkaClient, produce};
 use super::on_any_port;
-use crate::frontend::fake_metadata::FakeMetadata;
-use crate::frontend::support::{DEADLINE, Frontend, batch, in_time, start_on_cluster};
+use crate::frontend::support::{DEADLINE, Frontend, batch, in_time, start_with};
 
 const BATCH_BYTES: usize = 16_000;
 /// About 8 MB, of which the default budget saves a quarter.
 const BATCHES: usize = 500;
 
-async fn start(level: FeatureLevel, change: impl FnOnce(&mut Settings)) -> Frontend {
-    let metadata = FakeMetadata::start_at(level).await;
-    let frontend = start_on_cluster(metadata, Arc::new(FaultStore::new(MemoryStore::new())), |settings| {
+async fn start(change: impl FnOnce(&mut Settings)) -> Frontend {
+    let frontend = start_with(|settings| {
         on_any_port(settings);
         change(settings);
     })
@@ -54,7 +50,7 @@ async fn write(frontend: &Frontend, batches: usize, bytes: usize, window: usize)
 #[tokio::test(start_paused = true)]
 async fn a_writer_that_waits_needs_no_upload_and_usage_shows_the_price() {
     for window in [1, 5] {
-        let frontend = start(FeatureLevel::CURRENT, |_| ()).await;
+        let frontend = start(|_| ()).await;
         assert_eq!(write(&frontend, BATCHES, BATCH_BYTES, window).await, 0, "window {window}");
 
         let usage = frontend.get("/v1/usage/small-appends").await.ok();
@@ -68,15 +64,14 @@ async fn a_writer_that_waits_needs_no_upload_and_usage_shows_the_price() {
 
 #[tokio::test(start_paused = true)]
 async fn a_writer_that_does_not_wait_shares_uploads() {
-    let frontend =
-        start(FeatureLevel::CURRENT, |settings| settings.append.linger = Some(DEADLINE / 200)).await;
+    let frontend = start(|settings| settings.append.linger = Some(DEADLINE / 200)).await;
     let uploads = write(&frontend, BATCHES, BATCH_BYTES, 50).await;
     assert!((1..100).contains(&uploads), "{uploads}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_small_append_passes_an_upload_to_its_partition() {
-    let frontend = start(FeatureLevel::CURRENT, |_| ()).await;
+    let frontend = start(|_| ()).await;
     frontend.store.script(Verb::PutIfAbsent, [Fault::delay(Duration::from_secs(2))]);
     let large = produce("q", batch(&[&"x".repeat(140_000)], Compression::None)).with_acks(0);
     KafkaClient::connect(&frontend).await.send(9, &large).await;
@@ -91,21 +86,13 @@ async fn no_small_append_passes_an_upload_to_its_partition() {
 
 #[tokio::test(start_paused = true)]
 async fn an_explicit_rate_applies_to_all_writers() {
-    let frontend =
-        start(FeatureLevel::CURRENT, |settings| settings.append.inline_bytes_per_second = Some(1_000)).await;
+    let frontend = start(|settings| settings.append.inline_bytes_per_second = Some(1_000)).await;
     assert!(write(&frontend, 50, BATCH_BYTES, 5).await > 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_rate_applies_to_all_writers_until_the_nodes_have_their_limit() {
-    let frontend = start(FeatureLevel::V0_6, |_| ()).await;
-    assert!(write(&frontend, BATCHES, BATCH_BYTES, 5).await > 0);
-    assert_eq!(frontend.get("/v1/usage/small-appends").await.json()["code"], "feature_level_too_low");
-}
-
-#[tokio::test(start_paused = true)]
 async fn appends_beyond_the_limit_of_the_nodes_are_uploaded_in_order() {
-    let frontend = start(FeatureLevel::CURRENT, |_| ()).await;
+    let frontend = start(|_| ()).await;
     let rate = json!({"settings": {"inline.bytes.per.second": 100_000}});
     frontend.call("PATCH", "/v1/cluster/settings", &[], rate.to_string()).await.ok();
 
@@ -116,16 +103,14 @@ async fn appends_beyond_the_limit_of_the_nodes_are_uploaded_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn large_appends_of_a_writer_that_waits_are_uploaded_without_a_budget() {
-    let frontend =
-        start(FeatureLevel::CURRENT, |settings| settings.append.puts_per_second = Some(0.01)).await;
+    let frontend = start(|settings| settings.append.puts_per_second = Some(0.01)).await;
     assert_eq!(write(&frontend, 60, 140_000, 1).await, 60);
     assert_eq!(frontend.metric("put_budget_wait_seconds_sum").await, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_appends_do_not_wait_for_the_budget_of_other_topics() {
-    let frontend =
-        start(FeatureLevel::CURRENT, |settings| settings.append.puts_per_second = Some(0.001)).await;
+    let frontend = start(|settings| settings.append.puts_per_second = Some(0.001)).await;
     frontend.create_topic("b", 1).await;
 
     // The budget does not pay for this append within the deadline, so it is in the open segment of a large one.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{RECEIVE, SETTLE, counts, delivered, describe, messages, put, receive, send, start_with_queue};
 use crate::frontend::access::{Tokens, on_groups, on_topics};
-use crate::frontend::support::{start, wait_until};
+use crate::frontend::support::wait_until;
 
 fn names(page: &Value) -> Value {
     json!([
@@ -122,16 +122,6 @@ async fn invalid_requests_change_nothing() {
     }
     assert_eq!(names(&frontend.get("/v1/queues").await.ok()), json!([["work"], null]));
     assert_eq!(counts(&frontend).await, [1, 0, 0, 0]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_cluster_below_the_feature_level_has_no_queues() {
-    let frontend = start().await;
-    frontend.metadata.report_level(11);
-    frontend.create_topic("jobs", 1).await;
-    put(&frontend, "work", json!({"topics": ["jobs"]})).await.problem("feature_level_too_low");
-    frontend.post(RECEIVE, json!({})).await.problem("feature_level_too_low");
-    assert_eq!(frontend.get("/v1/queues").await.ok(), json!({"queues": []}));
 }
 
 #[tokio::test(start_paused = true)]

@@ -53,11 +53,3 @@ async fn waiting_workers_share_a_call_and_fail_alone() {
     let combined = frontend.metadata.combined_calls();
     assert!((1..=3).contains(&combined), "{combined} calls");
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_node_of_version_0_3_gets_each_call_alone() {
-    let frontend = start().await;
-    frontend.metadata.disable_combined_calls();
-    work_together(&frontend).await;
-    assert_eq!(frontend.metadata.combined_calls(), 0);
-}

@@ -2,21 +2,18 @@
 //! Method: workers as Lambda functions run them, with lost commits, small limits and a deleted topic.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_frontend::Role;
-use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::{FaultStore, MemoryStore};
 use serde_json::{Value, json};
 
 use super::{
     LEASE, counts, damage, describe, put, receipts, receive, send, settle, start_with_queue, with_queue,
 };
-use crate::frontend::fake_metadata::{CommitFault, FakeMetadata};
+use crate::frontend::fake_metadata::CommitFault;
 use crate::frontend::jobs::maintenance::worker;
-use crate::frontend::support::{Frontend, start_on_cluster, start_with, wait_until};
+use crate::frontend::support::{Frontend, start_with, wait_until};
 
 fn config() -> Value {
     json!({"deliveries.max": 2, "dead.letter.topic": "dead"})
@@ -126,25 +123,16 @@ async fn a_damaged_message_is_kept_and_runs_after_its_repair() {
 
 #[tokio::test(start_paused = true)]
 async fn a_record_that_cannot_be_copied_leaves_its_origin() {
-    // From the next level on, a damaged record gets no letter.
-    let metadata = FakeMetadata::start_at(FeatureLevel::V0_5).await;
-    let frontend = start_on_cluster(metadata, Arc::new(FaultStore::new(MemoryStore::new())), |_| {}).await;
-    let frontend = with_queue(frontend, config()).await;
+    let frontend = start_with_queue(config()).await;
     configure(&frontend, json!({"max.message.bytes": 1_024, "cleanup.policy": "compact"})).await;
     frontend.append("jobs", "no key").await.unwrap();
     reject(&frontend, &[&"x".repeat(1_000)]).await;
-    reject(&frontend, &["broken"]).await;
-    damage(&frontend, "broken").await;
     worker(&frontend).work().await.unwrap();
     let letters = letters(&frontend).await;
     let summary = |letter: &Value| json!([letter["key"], letter["value"], header(letter, "omitted")]);
-    let expected = json!([
-        ["work/jobs/0/0", "no key", null],
-        ["work/jobs/0/1", "", "too_large"],
-        ["work/jobs/0/2", "", "damaged"]
-    ]);
+    let expected = json!([["work/jobs/0/0", "no key", null], ["work/jobs/0/1", "", "too_large"]]);
     assert_eq!(letters.iter().map(summary).collect::<Value>(), expected);
-    assert_eq!(describe(&frontend).await["totals"]["dead_lettered"], 3);
+    assert_eq!(describe(&frontend).await["totals"]["dead_lettered"], 2);
 }
 
 #[tokio::test(start_paused = true)]

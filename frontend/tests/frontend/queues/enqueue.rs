@@ -3,9 +3,9 @@
 use carnax_object_store::Verb;
 use serde_json::{Value, json};
 
-use super::{messages, put, receipts, receive, settle, start_with_queue, with_queue};
+use super::{messages, put, receipts, receive, settle, start_with_queue};
 use crate::frontend::jobs::maintenance::worker;
-use crate::frontend::support::{Frontend, Response, start};
+use crate::frontend::support::{Frontend, Response};
 
 const DAY_MILLIS: i64 = 86_400_000;
 
@@ -116,7 +116,7 @@ async fn a_dead_job_holds_its_key_as_long_as_its_letter_exists() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_append_that_names_a_queue_is_checked_from_level_15_on() {
+async fn an_append_that_names_a_queue_is_checked() {
     let frontend = start_with_queue(json!({})).await;
     let job = || json!({"value": "a"});
     put(&frontend, "%C3%A4%20b", json!({"topics": ["jobs"]})).await;
@@ -136,10 +136,6 @@ async fn an_append_that_names_a_queue_is_checked_from_level_15_on() {
         .call("POST", "/v1/topics/jobs/records", &headers, json!({"records": [job()]}).to_string())
         .await
         .problem("invalid_value");
-
-    let old = start().await;
-    old.metadata.report_level(14);
-    enqueue(&with_queue(old, json!({})).await, "missing", "a", job()).await.ok();
 }
 
 #[tokio::test(start_paused = true)]

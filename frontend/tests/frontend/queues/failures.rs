@@ -7,14 +7,11 @@ use carnax_core::access::Operation::{Group, Read, Write};
 use carnax_core::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-use super::{
-    LEASE, SETTLE, counts, damage, delivered, describe, messages, put, receive, send, settle,
-    start_with_queue, with_queue,
-};
+use super::{LEASE, counts, damage, delivered, describe, messages, receive, send, settle, start_with_queue};
 use crate::frontend::access::{Tokens, on_groups, on_topics};
 use crate::frontend::fake_metadata::{CommitFault, START};
 use crate::frontend::jobs::maintenance::worker;
-use crate::frontend::support::{Frontend, start};
+use crate::frontend::support::Frontend;
 
 const REDRIVE: &str = "/v1/queues/work/redrive";
 const DEAD: &str = "/v1/queues/work/messages?state=dead";
@@ -192,27 +189,6 @@ async fn a_redrive_needs_each_of_its_grants_and_a_list_needs_to_read() {
     }
     let token = tokens.create(grants.to_vec()).await;
     assert_eq!(tokens.call("POST", REDRIVE, &token, r#"{"all":true}"#).await.ok()["redriven"], 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_level_13_workers_continue_and_new_features_are_refused() {
-    let frontend = start().await;
-    frontend.metadata.report_level(12);
-    let frontend = with_queue(frontend, json!({"backoff.ms": 0})).await;
-    send(&frontend, &["a"]).await;
-    let receipt = &receive(&frontend, 1).await[0]["receipt"];
-    for response in [
-        put(&frontend, "work", json!({"topics": ["jobs"], "config": {"backoff.ms": 1}})).await,
-        frontend.post(SETTLE, json!({"postpone": [{"receipt": receipt, "delay_ms": 1}]})).await,
-        frontend.post("/v1/queues/work/pause", json!({})).await,
-        frontend.post(REDRIVE, json!({"all": true})).await,
-        frontend.get(DEAD).await,
-    ] {
-        response.problem("feature_level_too_low");
-    }
-    settle(&frontend, json!({"release": [{"receipt": receipt, "default_delay_ms": 60_000, "error": "e"}]}))
-        .await;
-    assert_eq!(counts(&frontend).await, [0, 0, 1, 0]);
 }
 
 #[tokio::test(start_paused = true)]

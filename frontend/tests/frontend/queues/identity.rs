@@ -3,12 +3,10 @@
 use carnax_core::access::Operation::{Group, Write};
 use serde_json::{Value, json};
 
-use super::{
-    RECEIVE, delivered, messages, put, receipts, receive, send, settle, start_with_queue, with_queue,
-};
+use super::{RECEIVE, delivered, messages, put, receipts, receive, send, settle, start_with_queue};
 use crate::frontend::access::{Tokens, on_groups, on_topics};
 use crate::frontend::jobs::maintenance::worker;
-use crate::frontend::support::{Frontend, start};
+use crate::frontend::support::Frontend;
 
 const WORK: &str = "/v1/queues/work";
 
@@ -151,7 +149,7 @@ async fn a_letter_that_a_redrive_skips_beside_another_keeps_its_key_until_it_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_lookups_missing_grants_and_level_14_are_refused() {
+async fn bad_lookups_and_missing_grants_are_refused() {
     let frontend = start_with_queue(json!({})).await;
     for query in
         ["", "once=", "once=a&state=dead", "once=a&max=1", "once=a&topic=dead", "state=dead&topic=jobs"]
@@ -167,14 +165,6 @@ async fn bad_lookups_missing_grants_and_level_14_are_refused() {
     for path in ["messages?once=a", "messages/missing%2F0%2F0"] {
         tokens.call("GET", &format!("{WORK}/{path}"), &token, "").await.problem("forbidden");
     }
-
-    let old = start().await;
-    old.metadata.report_level(14);
-    let old = with_queue(old, json!({})).await;
-    old.get(&format!("{WORK}/messages?once=a")).await.problem("feature_level_too_low");
-    old.post("/v1/topics/jobs/records?once=a&once_ms=0", json!({"records": [{"value": "a"}]}))
-        .await
-        .problem("feature_level_too_low");
 }
 
 #[tokio::test(start_paused = true)]

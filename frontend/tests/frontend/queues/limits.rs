@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
-use http::StatusCode;
 use serde_json::json;
 
 use super::waiting::poll_during;
-use super::{RECEIVE, delivered, describe, messages, put, receipts, receive, send, settle, start_with_queue};
-use crate::frontend::support::start;
+use super::{RECEIVE, delivered, describe, messages, receipts, receive, send, settle, start_with_queue};
 
 #[tokio::test(start_paused = true)]
 async fn a_poll_sleeps_until_the_next_token() {
@@ -40,15 +38,4 @@ async fn a_poll_sleeps_until_another_worker_frees_a_slot() {
 
     let finish = async { drop(settle(&other, json!({"ack": receipts(&held)})).await) };
     assert_eq!(delivered(&messages(&poll_during(&frontend, finish).await)), [("b", 1)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_cluster_refuses_a_limit_and_accepts_its_default() {
-    let frontend = start().await;
-    frontend.metadata.report_level(15);
-    frontend.create_topic("jobs", 1).await;
-    let with_rate = |rate: u32| json!({"topics": ["jobs"], "config": {"rate.max": rate}});
-    put(&frontend, "work", with_rate(5)).await.problem("feature_level_too_low");
-    frontend.post("/v1/queues/work/declare", with_rate(5)).await.problem("feature_level_too_low");
-    assert_eq!(put(&frontend, "work", with_rate(0)).await.status, StatusCode::CREATED);
 }

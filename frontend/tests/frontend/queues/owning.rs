@@ -1,20 +1,15 @@
 //! Goal: only a request that says so discards a dead job, none returns afterwards, and no trigger or series ends unnoticed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::access::Operation::{Alter, Describe, Group, Read};
-use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::{FaultStore, MemoryStore};
 use serde_json::{Value, json};
 
-use super::{
-    delivered, describe, messages, put, receipts, receive, send, settle, start_with_queue, with_queue,
-};
+use super::{delivered, describe, messages, put, receipts, receive, send, settle, start_with_queue};
 use crate::frontend::access::{Tokens, on_groups, on_topics};
-use crate::frontend::fake_metadata::{FakeMetadata, START};
+use crate::frontend::fake_metadata::START;
 use crate::frontend::jobs::maintenance::worker;
-use crate::frontend::support::{Frontend, Response, start_on_cluster};
+use crate::frontend::support::{Frontend, Response};
 
 const WORK: &str = "/v1/queues/work";
 
@@ -220,17 +215,4 @@ async fn each_way_to_discard_all_letters_needs_the_same_grants() {
         }
         assert_eq!(tokens.call(method, &path, &owner, body).await.ok()["counts"]["dead"], 0, "{path}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn at_level_15_a_purge_still_discards_letters_and_keys_cannot_end_at_the_start() {
-    let metadata = FakeMetadata::start_at(FeatureLevel::V0_6).await;
-    let frontend = start_on_cluster(metadata, Arc::new(FaultStore::new(MemoryStore::new())), |_| {}).await;
-    let frontend = with_queue(frontend, with_letters()).await;
-    kill(&frontend, &["a"]).await;
-    post(&frontend, "purge", json!({})).await;
-    assert!(dead(&frontend).await.is_empty());
-
-    alter(&frontend, "?discard_dead=true", json!({"dead.letter.topic": null})).await.ok();
-    enqueue(&frontend, "once=k&once_until=start").await.problem("feature_level_too_low");
 }

@@ -93,7 +93,7 @@ async fn a_job_schedules_its_successor_with_its_acknowledgement() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_times_are_refused_and_so_are_future_ones_below_level_13() {
+async fn wrong_times_are_refused() {
     let frontend = start_with_queue(json!({})).await;
     send(&frontend, &["tells the frontend the log time"]).await;
     let too_late = (START + 367 * 24 * 60 * MINUTE).to_string();
@@ -107,12 +107,6 @@ async fn wrong_times_are_refused_and_so_are_future_ones_below_level_13() {
     append(&frontend, [job(365 * 24 * 60)]).await.ok();
     assert_eq!(describe(&frontend).await["scheduled"], 1);
     assert_eq!(frontend.get("/v1/topics/jobs").await.ok()["can_schedule"], true);
-
-    frontend.metadata.report_level(12);
-    let older = frontend.start_another().await;
-    append(&older, [job(-60)]).await.ok();
-    append(&older, [job(60)]).await.problem("feature_level_too_low");
-    assert_eq!(older.get("/v1/topics/jobs").await.ok()["can_schedule"], false);
 }
 
 #[tokio::test(start_paused = true)]

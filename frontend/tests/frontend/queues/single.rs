@@ -188,9 +188,9 @@ async fn the_id_from_the_append_leads_to_the_dead_letter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_search_for_a_dead_letter_of_level_14_has_a_limit() {
+async fn the_search_for_a_dead_letter_without_a_stored_origin_has_a_limit() {
     let frontend = crate::frontend::support::start().await;
-    frontend.metadata.report_level(14);
+    frontend.metadata.strip_units(|unit| unit.originals.clear());
     let frontend = super::with_queue(frontend, json!({"dead.letter.topic": "dead"})).await;
     for _ in 0..20 {
         let records = vec![json!({"value": "other"}); 1_000];
@@ -209,7 +209,7 @@ async fn the_search_for_a_dead_letter_of_level_14_has_a_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_ids_missing_grants_and_level_13_are_refused() {
+async fn bad_ids_and_missing_grants_are_refused() {
     let frontend = start_with_queue(json!({})).await;
     let id = append(&frontend, json!([{"value": "a"}])).await.remove(0);
     let unknown = json!(format!("{}1", id.as_str().unwrap()));
@@ -246,18 +246,6 @@ async fn bad_ids_missing_grants_and_level_13_are_refused() {
     }
     let token = tokens.create(vec![group, read]).await;
     tokens.call("POST", "/v1/queues/work/cancel", &token, &current.to_string()).await.ok();
-
-    let old = crate::frontend::support::start().await;
-    old.metadata.report_level(13);
-    let definition = json!({"topics": ["jobs"]});
-    for (action, body) in [
-        ("cancel", current),
-        ("purge", json!({})),
-        ("reset", json!({"to": "latest"})),
-        ("declare", definition),
-    ] {
-        post(&old, action, body).await.problem("feature_level_too_low");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use carnax_core::access::{Names, Operation};
 use serde_json::{Value, json};
 
-use super::{VALID, avro, optional, raw};
+use super::{avro, optional};
 use crate::frontend::access::{Tokens, grant};
 use crate::frontend::support::start;
 
@@ -142,16 +142,4 @@ async fn a_token_is_the_password_and_its_topics_are_its_subjects() {
         assert_eq!(call(wrong, "/registry/subjects", &Value::Null).await.outcome(), Err(40101));
     }
     call(&token, "/v1/topics", &Value::Null).await.ok();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_cluster_below_level_12_is_never_asked_for_schemas() {
-    let first = start().await;
-    first.create_topic("t", 1).await;
-    first.post("/v1/topics/t/records", json!({"records": [raw(VALID)]})).await.ok();
-    first.metadata.report_level(11);
-    let frontend = first.start_another().await;
-    assert_eq!(frontend.register("t-value", &avro(&[])).await, Err(42205));
-    frontend.get("/v1/topics/t/partitions/0/records?encoding=schema").await.ok();
-    assert_eq!(frontend.metadata.take_registry_queries(), 0);
 }

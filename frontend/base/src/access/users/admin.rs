@@ -3,12 +3,12 @@
 use carnax_core::access::{Token, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
+use carnax_rpc::FindToken;
 use carnax_rpc::acl::{
     self, ALL_USERS, ChangeAcls, DISABLED_REASON_BYTES_MAX, FindRights, GROUP_PREFIX, Permission,
     Permissions, REQUEST_ACLS_MAX, SetDisabled, USER_PREFIX,
 };
 use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserChange, UserRefusal};
-use carnax_rpc::{FindToken, level};
 use futures::future::BoxFuture;
 
 use crate::access::caller::Caller;
@@ -37,7 +37,7 @@ pub struct ChangedUsers {
 
 impl Access {
     /// # Errors
-    /// `forbidden` if it would not be enforced, `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
+    /// `forbidden` if it would not be enforced, `invalid_value`, `too_large`, and those of a command.
     pub fn change_acls<'a>(
         &'a self,
         caller: &'a Caller,
@@ -53,7 +53,6 @@ impl Access {
             command.add.iter().try_for_each(|acl| check_iam_name(&acl.principal))?;
             let mut denies = command.add.iter().filter(|acl| acl.permission == Permission::Deny);
             denies.try_for_each(|acl| self.check_restrictable(&acl.principal))?;
-            self.client.check_level(level::ACLS, "an ACL").await?;
 
             let changed = self.client.idempotent_command(command).await.map_err(refusal)?;
             self.rights.note_change(changed.revision);
@@ -62,7 +61,7 @@ impl Access {
     }
 
     /// # Errors
-    /// `forbidden` if it would not be enforced, `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
+    /// `forbidden` if it would not be enforced, `invalid_value`, `too_large`, and those of a command.
     pub fn alter_users<'a>(
         &'a self,
         caller: &'a Caller,
@@ -74,7 +73,6 @@ impl Access {
                 .changes
                 .iter()
                 .try_for_each(|(principal, change)| self.check_change(caller, principal, change))?;
-            self.client.check_level(level::ACLS, "a user").await?;
 
             let altered = self.client.command(command).await.map_err(refusal)?;
             self.rights.note_change(altered.revision);
@@ -85,8 +83,8 @@ impl Access {
     /// Disables a principal, or without a reason, enables it.
     ///
     /// # Errors
-    /// `forbidden` if it would not be enforced, `invalid_value`, `conflict` for the last administrator,
-    /// `feature_level_too_low`, and those of a command.
+    /// `forbidden` if it would not be enforced, `invalid_value`, `conflict` for the last administrator, and those of a
+    /// command.
     pub async fn set_disabled(
         &self,
         caller: &Caller,
@@ -98,7 +96,6 @@ impl Access {
             self.check_enforced(caller)?;
             self.check_restrictable(principal)?;
         }
-        self.client.check_level(level::DISABLED_PRINCIPALS, "a disabled principal").await?;
 
         let names = caller.principal().into_iter().flat_map(|own| own.groups.iter().chain([&own.name]));
         let command =
@@ -109,10 +106,9 @@ impl Access {
     }
 
     /// # Errors
-    /// `invalid_value`, `feature_level_too_low`, `no_quorum`.
+    /// `invalid_value`, `no_quorum`.
     pub async fn permissions_of(&self, principal: &str) -> Result<Standing, Problem> {
         check_iam_name(principal)?;
-        self.client.check_level(level::ACLS, "an ACL").await?;
         let mut found = self.client.query(FindRights { principals: vec![principal.to_owned()] }).await?;
         let groups =
             found.rights.pop().and_then(|rights| rights.login).map_or_else(Vec::new, |login| login.groups);

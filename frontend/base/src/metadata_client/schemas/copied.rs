@@ -113,7 +113,7 @@ impl Schemas {
         let Some(mirror) = topic.mirror.as_ref().filter(|_| !ids.is_empty()) else { return Ok(None) };
         // Sent like a command, because only the leader answers.
         let list = self.client.idempotent_command(ListMirrors {}).await.map_err(|error| match error {
-            CommandError::Unknown(problem) => Problem { code: ErrorCode::NoQuorum, ..problem },
+            CommandError::Unknown(problem) => problem.with_code(ErrorCode::NoQuorum),
             error => error.into_problem(),
         })?;
         Ok(list.mirrors.into_iter().find(|status| status.mirror.name == mirror.name))

@@ -1,12 +1,6 @@
 //! The salted digests by which an erasure finds keys, so that the metadata nodes never see one. They are a stored format.
 
-use carnax_schema::Format;
 use sha2::{Digest, Sha256};
-
-use super::parsed::Registered;
-
-/// Bytes before a key that names its schema by id.
-const ID_PREFIX_BYTES: usize = 5;
 
 /// What the digested bytes are. Equal bytes of different forms are different keys.
 #[derive(Clone, Copy)]
@@ -30,19 +24,6 @@ impl Salt {
     /// For all keys with a value, which is in its normal form.
     pub fn of_json(self, json: &str) -> u128 {
         self.digest(Form::Json, json.as_bytes())
-    }
-
-    /// For each way in which serializers write a key that was encoded with a schema.
-    pub fn of_encoded(self, encoded: &[u8], with: &Registered) -> [u128; 4] {
-        let (by_id, body) = encoded.split_at(ID_PREFIX_BYTES);
-        // A header takes the message index of Protobuf too, and KafkaJS omits it.
-        let bare = &body[usize::from(with.schema.format() == Format::Protobuf)..];
-        [
-            self.digest(Form::Bytes, encoded),
-            self.digest(Form::Bytes, &[by_id, bare].concat()),
-            self.digest(Form::Bytes, &[&[1][..], &with.guid.0.to_be_bytes(), body].concat()),
-            self.digest(Form::WithSchemaHeader, bare),
-        ]
     }
 
     fn digest(self, form: Form, bytes: &[u8]) -> u128 {

@@ -8,8 +8,8 @@ use carnax_core::id::SchemaId;
 use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
 use carnax_core::record::Header;
-use carnax_core::topic::{SchemaValidation, TopicName};
-use carnax_rpc::{SchemaGuid, SchemaVersion};
+use carnax_core::topic::TopicName;
+use carnax_rpc::{SchemaGuid, SchemaValidation, SchemaVersion};
 use carnax_schema::{Format, SchemaId as FrameId};
 
 use super::parsed::{Registered, Resolved, frame};

@@ -28,7 +28,6 @@ use carnax_rpc::{
 };
 use http::{HeaderMap, Uri};
 
-use super::group_name;
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -60,7 +59,7 @@ pub(crate) async fn fetch(
     caller: Caller,
     uri: Uri,
 ) -> Result<Json<GroupOffsetsResponse>, Failure> {
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let page = services.client.query(parse_query(&uri, group)?).await?;
     let next_after = page.offsets.last().filter(|_| page.more).map(|last| cursor(last.on));
     // Topics that the caller may not describe are omitted, which makes the page shorter.
@@ -94,7 +93,7 @@ pub(crate) async fn commit(
     body: Body,
 ) -> Result<Json<CommitOffsetsResponse>, Failure> {
     let arrived = services.clock.monotonic();
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let CommitOffsetsRequest { member, epoch, number, offsets: entries } =
         read_document(&services, body, &headers).await?;
     let member = with_epoch(member, epoch)?;

@@ -21,16 +21,14 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    CommitOffsets, CommittedNow, CommittedOffset, DescribeGroup, FetchFrom, FetchOffsets, GroupPhase,
-    OffsetCommit, TopicRef,
+    CheckCommand, CommitOffsets, CommittedNow, CommittedOffset, DescribeGroup, DescribeHoles, FetchFrom,
+    FetchOffsets, GroupPhase, OffsetCommit, TopicRef,
 };
 use http::HeaderMap;
 
-use super::group_name;
 use super::offsets::send;
 use crate::body::read_document;
 use crate::parameters;
-use crate::plan::check_command;
 use crate::problem::Failure;
 
 const RESET_PARTITIONS_MAX: usize = 10_000;
@@ -55,7 +53,7 @@ pub(crate) async fn reset(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ResetOffsetsResponse>, Failure> {
-    let group = group_name(&services, &group).await?;
+    let group = parameters::group(&group)?;
     let request: ResetOffsetsRequest = read_document(&services, body, &headers).await?;
     if request.partitions.as_ref().is_some_and(Vec::is_empty) {
         return Err(parameters::invalid("partitions is empty: omit it to reset all partitions").into());
@@ -69,7 +67,7 @@ pub(crate) async fn reset(
     let commands = commands(&caller, &group, &changes);
     if request.dry_run {
         for command in commands {
-            check_command(&services, command.into()).await?;
+            services.client.query(CheckCommand::from(command)).await?;
         }
     } else {
         execute(&services, commands).await?;
@@ -195,7 +193,7 @@ async fn plan_shift(
     let mut changes = Vec::new();
     for of_topic in committed.chunk_by(|one, next| one.on.topic == next.on.topic) {
         let topic = TopicRef { name: of_topic[0].topic.clone(), id: Some(of_topic[0].on.topic) };
-        let topic = services.client.topic_holes(topic).await?;
+        let topic = services.client.query(DescribeHoles { topic }).await?;
         for committed in of_topic {
             let shifted = target(to, committed, topic.holes_of(committed.on.partition));
             changes.extend(shifted.map(|to| Change { committed: committed.clone(), to }));
@@ -278,7 +276,7 @@ async fn execute(services: &Services, commands: Vec<CommitOffsets>) -> Result<()
                 return Err(problem);
             }
             let detail = format!("reset incomplete: {done} of {total} offsets changed: {problem}");
-            return Err(Problem { code: ErrorCode::OutcomeUnknown, detail, facts: problem.facts });
+            return Err(problem.with_code(ErrorCode::OutcomeUnknown).with_detail(detail));
         }
         done += count;
     }

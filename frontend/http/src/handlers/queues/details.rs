@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 pub(crate) struct QueueDetails {
     #[serde(flatten)]
     queue: QueueResponse,
-    /// The topic for new jobs. It stays the same until it is removed from the queue. Absent below feature level 15.
+    /// The topic for new jobs. It stays the same until it is removed from the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     default_topic: Option<TopicName>,
@@ -97,7 +97,7 @@ impl QueueDetails {
             queues.iter().filter(|queue| evident(queue).is_none()).map(|queue| queue.queue.clone()).collect();
         let found = match idle.is_empty() {
             true => None,
-            // A leader of version 0.4 lacks the call.
+            // Without an answer of the leader, the status is unknown.
             false => Box::pin(services.client.idempotent_command(FindWorkers { queues: idle })).await.ok(),
         };
         let details = |queue: QueueDescription| {

@@ -27,7 +27,7 @@ use carnax_frontend_services::Services;
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
     DEAD_LETTER_ERROR, DeadReason, DescribeQueue, ListMessages, MessageHistory, MessagePosition,
-    MessageSelection, MessageState, MessageStatus, OnceKey, QUEUE_ERROR_BYTES_MAX, level,
+    MessageSelection, MessageState, MessageStatus, OnceKey, QUEUE_ERROR_BYTES_MAX,
 };
 use http::Uri;
 use serde::{Deserialize, Serialize};
@@ -149,7 +149,6 @@ pub(crate) async fn list(
     let max = max_messages(max.or(Some(100)))?;
     let soonest = soonest.map(|count| soonest_count(count, state)).transpose()?;
     let selection = selection_after(after.as_deref())?;
-    services.client.check_level(level::QUEUE_OPERATION, "listing messages").await?;
     let description =
         services.client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await;
     let topics = readable_topics(&description.map_err(|problem| named(&queue, problem))?, state, &caller)?;
@@ -189,7 +188,6 @@ async fn find_once(
     encoding: RecordEncoding,
     space: JsonSpace,
 ) -> Result<Response, Failure> {
-    services.client.check_level(level::JOB_IDENTITY, "finding a job by its once key").await?;
     let queue =
         services.client.query(DescribeQueue { queue: messages.queue.clone(), with_details: false }).await;
     let queue = queue.map_err(|problem| named(messages.queue, problem))?;
@@ -226,7 +224,6 @@ pub(crate) async fn get(
 ) -> Result<Response, Failure> {
     let (queue, id) = (parameters::group(&queue)?, resolve_ids(&services, &caller, &[id]).await?[0]);
     let MessageQuery { encoding } = parameters::query(&uri)?;
-    services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
     let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
     let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
     let (body, memory) = Box::pin(describe(&services, messages, id, encoding, space)).await?;

@@ -28,7 +28,6 @@ use carnax_rpc::{MessageRange, SettleAction};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
-use super::queue_name;
 use super::settle::{Receipts, SentReceipt, lease_millis};
 use crate::body::read_document_with_memory;
 use crate::handlers::fetch;
@@ -85,7 +84,7 @@ pub(crate) async fn receive(
     body: Body,
 ) -> Result<Response, Failure> {
     let limit = limit.map(|Extension(limit)| limit);
-    let queue = queue_name(&services, &queue).await?;
+    let queue = parameters::group(&queue)?;
     let ReceiveQuery { encoding } = parameters::query(&uri)?;
     let (request, parsed) = read_document_with_memory::<ReceiveRequest>(&services, body, &headers).await?;
     let started = services.clock.monotonic();

@@ -16,7 +16,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::queue::redrive::{Fate, Redrive, Redriven};
 use carnax_frontend_log::queue::single::{Message, Messages};
 use carnax_frontend_services::Services;
-use carnax_rpc::{MessagePosition, MessageSelection, MessageStatus, level};
+use carnax_rpc::{MessagePosition, MessageSelection, MessageStatus};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -94,22 +94,18 @@ pub(crate) async fn redrive(
     let mut found = Vec::new();
     if !request.ids.is_empty() {
         let ids = resolve_ids(&services, &caller, &request.ids).await?;
-        services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
         let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
         found = positions(messages, ids, request.after.is_some()).await?;
     }
     let is_all = request.all;
     let selection = request.selection(found)?;
-    services.client.check_level(level::QUEUE_OPERATION, "a redrive over HTTP").await?;
     let Services { queues, accept, append_memory, .. } = &*services;
     let redrive =
         Redrive { queues, accept, append_memory, queue: &queue, caller: &caller, to: to.as_ref(), began };
-    // Earlier frontends cannot read a cursor with a time.
-    let sends_start = is_all && services.client.has_level(level::JOB_IDENTITY).await?;
     // It is compared with the timestamps of dead letters, so a clock that is behind would end the redrive early.
     let start = match began {
-        None if sends_start => Some(accept.context.now().await?),
-        began => began.filter(|_| sends_start),
+        None if is_all => Some(accept.context.now().await?),
+        began => began.filter(|_| is_all),
     };
     Ok(Json(response(redrive.run(selection).await?, start)))
 }

@@ -6,9 +6,7 @@ use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{
-    DescribeQueue, ListQueues, QueueConfig, QueueDescription, QueueStart, REDRIVE_SUFFIX, level,
-};
+use carnax_rpc::{DescribeQueue, ListQueues, QueueConfig, QueueDescription, QueueStart, REDRIVE_SUFFIX};
 
 use super::PAGE_QUEUES_MAX;
 use super::details::{MessageCounts, QueueDetails};
@@ -23,7 +21,6 @@ const RUNS_AGAIN: &str = "all records of its topics are delivered again, also th
 /// The warning for a command that gives up all jobs of a queue.
 pub(super) async fn warning(services: &Services, queue: &GroupName) -> Result<Option<&'static str>, Problem> {
     let described = services.client.query(DescribeQueue { queue: queue.clone(), with_details: true }).await?;
-    // Nodes up to version 0.6 report only the first.
     Ok((described.scheduled > 0 || described.has_scheduled).then_some(ENDS_SERIES))
 }
 
@@ -56,21 +53,17 @@ pub(super) async fn of_all(
 
 pub(super) async fn by_reset(
     services: &Services,
-    own: &QueueDescription,
+    queue: &GroupName,
     to: QueueStart,
     caller: &Caller,
 ) -> Result<DryRun, Problem> {
-    let mut counts = counts(services, &own.queue, caller).await?;
-    if !services.client.has_level(level::QUEUES_OWN_LETTERS).await? {
-        // Dead letters stay in the list of dead messages.
-        counts.dead = own.counts.dead + own.kept;
-    }
+    let counts = counts(services, queue, caller).await?;
 
     let removed = match to {
         QueueStart::Latest => removing_all(&counts),
         QueueStart::Earliest => DryRun::removing([("leases", counts.leased), ("dead_messages", counts.dead)]),
     };
-    Ok(removed.with_note(warning_of_reset(services, &own.queue, to).await?))
+    Ok(removed.with_note(warning_of_reset(services, queue, to).await?))
 }
 
 /// The queues that the caller may describe and that may have messages in a topic, with an upper bound of their number.
@@ -81,7 +74,7 @@ pub(crate) async fn messages_in(
 ) -> Result<Vec<(GroupName, u64)>, Problem> {
     let mut query = ListQueues { prefix: String::new(), after: None, limit: PAGE_QUEUES_MAX };
     let mut found = Vec::new();
-    let mut more = services.client.has_level(level::QUEUES).await?;
+    let mut more = true;
     while more {
         let page = services.client.query(query.clone()).await.map_err(Problem::described)?;
         query.after = page.queues.last().map(|last| last.queue.clone());

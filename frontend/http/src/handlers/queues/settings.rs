@@ -17,7 +17,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::details::QueueDetails;
-use super::{check_config, queue_name, store};
+use super::{check_config, store};
 use crate::body::read_document;
 use crate::problem::Failure;
 use crate::{parameters, units};
@@ -50,7 +50,7 @@ pub(crate) async fn alter(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<QueueDetails>, Failure> {
-    let queue = queue_name(&services, &queue).await?;
+    let queue = parameters::group(&queue)?;
     let AlterQueueRequest { config } = read_document(&services, body, &headers).await?;
     if config.is_empty() {
         return Err(parameters::invalid("no change: expected a setting in config").into());

@@ -15,13 +15,12 @@ use carnax_frontend_log::queue::receipt::{Receipt, check_count};
 use carnax_frontend_services::Services;
 use carnax_rpc::{
     LeaseRef, MessagesSettled, QUEUE_ERROR_BYTES_MAX, SettleAction, SettleMessages, Settlement,
-    UnsettledReason, level,
+    UnsettledReason,
 };
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::queue_name;
 use crate::body::read_document_of;
 use crate::parameters;
 use crate::problem::Failure;
@@ -102,13 +101,10 @@ pub(crate) async fn settle(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<SettleResponse>, Failure> {
-    let queue = queue_name(&services, &queue).await?;
+    let queue = parameters::group(&queue)?;
     let (request, _memory) =
         read_document_of::<SettleRequest>(&services, body, &headers, BODY_BYTES_MAX, &[content_type::JSON])
             .await?;
-    if !request.postpone.is_empty() {
-        services.client.check_level(level::QUEUE_RETRIES, "postpone").await?;
-    }
     let (receipts, settlements) = Receipts::parse(&queue, request.receipts()?)?;
     let settled = services.queues.settle(SettleMessages { queue, settlements, release: None }).await?;
     Ok(Json(SettleResponse { results: receipts.results(&settled, &services.metrics) }))

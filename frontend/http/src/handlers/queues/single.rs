@@ -17,7 +17,7 @@ use carnax_frontend_log::append::accept::check_delivery_time;
 use carnax_frontend_log::queue::single::Messages;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{ChangeResult, MessageChange, MessageStatus, level};
+use carnax_rpc::{ChangeResult, MessageChange, MessageStatus};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -120,7 +120,6 @@ async fn change(
     change: MessageChange,
 ) -> Result<Json<ChangeResponse>, Failure> {
     let (queue, ids) = (parameters::group(queue)?, resolve_ids(services, caller, &texts).await?);
-    services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
     let changed =
         Messages { queues: &services.queues, queue: &queue, caller }.change(ids.clone(), change).await?;
     let results = ids.into_iter().zip(changed);

@@ -1,6 +1,6 @@
 //! The routes that delete subjects and versions. Only what is marked as deleted can be deleted permanently.
 //!
-//! Released SDKs ask for one dry run of both steps, so that of a permanent deletion also accepts versions without the mark.
+//! The SDKs of version 0.7 ask for one dry run of both steps, so that of a permanent deletion also accepts versions without the mark.
 
 use std::collections::BTreeSet;
 use std::future::ready;

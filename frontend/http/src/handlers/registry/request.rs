@@ -12,7 +12,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::schemas::Schemas;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::Operation;
-use carnax_rpc::{DescribeSubject, SchemaVersion, SubjectDescription, VersionFilter, level};
+use carnax_rpc::{DescribeSubject, SchemaVersion, SubjectDescription, VersionFilter};
 use carnax_schema::limits::SCHEMA_BYTES_MAX;
 use http::HeaderMap;
 use http::request::Parts;
@@ -83,10 +83,6 @@ impl FromRequestParts<ApiState> for Request {
         let path = Path::from_request_parts(parts, state).await;
         let Path(path) = path.map_err(|rejection| Problem::new(ErrorCode::Malformed, rejection))?;
         let query = parameters::query(&parts.uri)?;
-        if !services.client.has_level(level::SCHEMA_REGISTRY).await? {
-            let message = "the schema registry needs feature level 12: run `carnax cluster upgrade`";
-            return Err(refused(Code::NotPermitted, message));
-        }
         Ok(Self { services: Arc::clone(services), caller, query, path, headers: parts.headers.clone() })
     }
 }

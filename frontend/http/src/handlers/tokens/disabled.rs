@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
-use carnax_rpc::acl::Disabled;
+use carnax_rpc::acl::{Disabled, ListDisabled};
 use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -52,7 +52,7 @@ pub(crate) struct DisableRequest {
 pub(crate) async fn list(
     State(services): State<Arc<Services>>,
 ) -> Result<Json<DisabledPrincipalsResponse>, Failure> {
-    let listed = services.client.disabled_principals().await?.principals.into_iter();
+    let listed = services.client.query(ListDisabled {}).await?.principals.into_iter();
     let row = |(principal, Disabled { since, reason })| DisabledPrincipal { principal, since, reason };
     Ok(Json(DisabledPrincipalsResponse { principals: listed.map(row).collect() }))
 }

@@ -14,7 +14,7 @@ use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{DeletedTopicSummary, ListDeletedTopics, PurgeTopic, UndeleteTopic, level};
+use carnax_rpc::{DeletedTopicSummary, ListDeletedTopics, PurgeTopic, UndeleteTopic};
 use http::{HeaderMap, Uri};
 use serde::{Deserialize, Serialize};
 
@@ -81,7 +81,7 @@ pub(crate) async fn list(
     let is_visible =
         |topic: &DeletedTopicSummary| caller.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
     let mut topics = Vec::new();
-    let mut more = services.client.has_level(level::UNDELETE).await?;
+    let mut more = true;
     while more && topics.len() <= limit {
         let page = services.client.query(query.clone()).await?;
         query.after = page.topics.last().map(|topic| topic.topic_id);
@@ -118,7 +118,6 @@ pub(crate) async fn undelete(
         caller.check(Operation::Read, Resource::Topic(name.as_str()))?;
         caller.check(Operation::Write, Resource::Topic(new_name.as_str()))?;
     }
-    services.client.check_level(level::UNDELETE, "an undeletion").await?;
     let undeleted =
         services.client.idempotent_command(UndeleteTopic { id, name, new_name }).await.map_err(explained)?;
     services.topics.insert(&undeleted);
@@ -138,7 +137,6 @@ pub(crate) async fn purge(
 ) -> Result<Outcome, Failure> {
     let name = parameters::topic(&topic)?;
     let id = parse_id(&id)?;
-    services.client.check_level(level::UNDELETE, "a purge").await?;
 
     let counts = async {
         let mut topics = all(&services, Some(name.clone())).await?;
@@ -172,7 +170,7 @@ fn purging(topics: &[DeletedTopicSummary]) -> [(&'static str, u64); 3] {
 async fn all(services: &Services, name: Option<TopicName>) -> Result<Vec<DeletedTopicSummary>, Problem> {
     let mut query = ListDeletedTopics { name, after: None, limit: PAGE_TOPICS_MAX };
     let mut topics = Vec::new();
-    let mut more = services.client.has_level(level::UNDELETE).await?;
+    let mut more = true;
     while more {
         let page = services.client.query(query.clone()).await?;
         (query.after, more) = (page.topics.last().map(|topic| topic.topic_id), page.more);
@@ -197,7 +195,7 @@ fn explained(error: impl Into<Problem>) -> Problem {
         }
         _ => return problem,
     };
-    Problem { detail, ..problem }
+    problem.with_detail(detail)
 }
 
 fn listed(topic: DeletedTopicSummary) -> DeletedTopic {

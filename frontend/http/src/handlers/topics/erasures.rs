@@ -18,7 +18,7 @@ use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     ERASURE_KEYS_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureStage, ErasureWait, KeyCounts,
-    ListDeletedTopics, ListErasures, TopicRef, level,
+    ListDeletedTopics, ListErasures, TopicRef,
 };
 use carnax_schema::Frame;
 use http::{HeaderMap, StatusCode};
@@ -67,7 +67,7 @@ pub(crate) struct ErasureResponse {
     records: u64,
     /// The rows of the table that were found so far.
     rows: u64,
-    /// For each of `keys` and then of `keys_base64`. Omitted in lists, for old erasures, and below feature level 14.
+    /// For each of `keys` and then of `keys_base64`. Omitted in lists, and for old erasures.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keys: Vec<ErasedKeyResponse>,
     /// Offsets that could not be searched or rewritten; `error` has the last cause.
@@ -129,7 +129,6 @@ pub(crate) async fn start(
         ))
         .into());
     }
-    services.client.check_level(level::ERASURE, "an erasure").await?;
     let mut bytes = Vec::new();
     for (position, key) in (1_usize..).zip(&request.keys_base64) {
         bytes.push(
@@ -143,11 +142,10 @@ pub(crate) async fn start(
     } else {
         services.fetch.schemas.of_keys(&topic.name).await?
     };
-    let are_decoded = services.client.has_level(level::DECODED_ERASURE).await?;
-    let given = Keys { texts: &request.keys, bytes: &bytes, versions: &versions, named: &named, are_decoded };
+    let given = Keys { texts: &request.keys, bytes: &bytes, versions: &versions, named: &named };
     let (salt, dry_run) = (services.entropy.next_u128(), request.dry_run);
     let (digests, given) = compute(|| given.digests(Salt(salt)))?;
-    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run, given };
+    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run, given: Some(given) };
     let id =
         services.client.idempotent_command(erase).await.map_err(|error| error.into_problem().described())?;
     tracing::info!(topic = %topic.name, erasure = id.number, keys, dry_run, "started erasure");
@@ -208,7 +206,6 @@ async fn query(
     caller: &Caller,
     request: ListErasures,
 ) -> Result<Vec<ErasureResponse>, Problem> {
-    services.client.check_level(level::ERASURE, "an erasure").await?;
     let namesakes = ListDeletedTopics { name: Some(request.topic.name.clone()), after: None, limit: 1 };
     let deleted = services.client.query(namesakes).await?.topics.pop();
     let deleted = deleted.map(|topic| format!("deleted topics named {}, until they are purged", topic.name));

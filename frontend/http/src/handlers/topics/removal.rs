@@ -12,8 +12,8 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
 use carnax_rpc::{
-    AUDIT_TOPIC, AlterTopic, FindUnexpired, PartitionOffsets, TopicConfig, TopicDescription, TopicRef,
-    TrimPartition, audit_topic_id,
+    AUDIT_TOPIC, AlterTopic, DescribeHoles, FindUnexpired, PartitionOffsets, TopicConfig, TopicDescription,
+    TopicRef, TrimPartition, audit_topic_id,
 };
 
 use crate::dry_run::DryRun;
@@ -130,7 +130,7 @@ fn stricter<T: Ord>(old: Option<T>, new: Option<T>) -> Option<T> {
 }
 
 async fn describe(services: &Services, topic: TopicRef) -> Result<TopicDescription, Problem> {
-    services.client.topic_holes(topic).await
+    services.client.query(DescribeHoles { topic }).await
 }
 
 fn records(topic: &TopicDescription) -> u64 {

@@ -9,8 +9,8 @@ use axum::extract::State;
 use carnax_core::topic::TopicName;
 use carnax_core::usage::Money;
 use carnax_frontend_services::Services;
+use carnax_rpc::UsageMonth;
 use carnax_rpc::inline_usage::{DescribeInlineUsage, InlineUsage};
-use carnax_rpc::{UsageMonth, level};
 use http::Uri;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -67,7 +67,6 @@ pub(crate) async fn describe(
     uri: Uri,
 ) -> Result<Json<SmallAppendsResponse>, Failure> {
     let MonthQuery { month } = parameters::query(&uri)?;
-    services.client.check_level(level::INLINE_RATE, "the usage of small appends").await?;
     // Sent as a command, because only the leader answers.
     let usage = services.client.idempotent_command(DescribeInlineUsage { month }).await?;
 

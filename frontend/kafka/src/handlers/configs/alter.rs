@@ -75,7 +75,6 @@ async fn alter(
     authorize(server, caller, Operation::AlterConfigs, resource)?;
     if resource.resource_type == ConfigResource::GROUP
         && given.iter().all(|change| change.name.starts_with(share::config::PREFIX))
-        && share::queues::are_possible(server).await
     {
         let mut changes = if others == OtherEntries::Reset { share::config::resets() } else { Vec::new() };
         changes.extend(given);
@@ -115,10 +114,10 @@ async fn alter(
         return Ok(());
     }
     let topic = TopicRef { name: topic.name, id: Some(topic.topic_id) };
-    let command = |config| AlterTopic { topic: topic.clone(), partitions: None, config };
     let change =
         Change::new("topic.alter", format_args!("topic/{}", topic.name)).with(json!({"config": changes}));
-    let altered = server.services.change(caller, change, topic_config::send(server, changes, command)).await;
+    let command = AlterTopic { topic, partitions: None, config: changes };
+    let altered = server.services.change(caller, change, topic_config::send(server, command)).await;
     altered.map(drop).map_err(|problem| refused(server, &problem))
 }
 

@@ -224,7 +224,7 @@ pub(crate) async fn delete(
     repeated::remove(&mut request.groups_names, Clone::clone);
     for name in request.groups_names {
         let change = Change::new("group.delete", format_args!("group/{name}"));
-        let error = match possible_group(server, caller, Operation::Delete, &name).await {
+        let error = match possible_group(caller, Operation::Delete, &name) {
             Ok(Some(group)) => {
                 match server.services.change(caller, change, delete_group(server, group)).await {
                     Ok(()) => KafkaError::None,
@@ -244,9 +244,7 @@ async fn delete_group(server: &KafkaServer, group: GroupName) -> Result<(), Prob
         return Ok(());
     };
     match error.into_problem() {
-        problem if problem.code == ErrorCode::GroupNotFound && queues::are_possible(server).await => {
-            queues::delete(server, group).await
-        }
+        problem if problem.code == ErrorCode::GroupNotFound => queues::delete(server, group).await,
         problem => Err(problem),
     }
 }

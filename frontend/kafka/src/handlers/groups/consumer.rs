@@ -18,12 +18,12 @@ use carnax_kafka::message::consumer_group::{
 use carnax_rpc::acl::{Operation, Resource, TopicFilter};
 use carnax_rpc::{
     AssignedTopic, Assignor, GroupSummary, Heartbeat, JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup,
-    MemberAssignment, level,
+    MemberAssignment,
 };
 
-use super::member_id::{instance, new_member, possible_members};
+use super::member_id::{instance, known_member, new_member};
 use super::membership::{Client, holder};
-use super::{check_group, failure, pattern_filter, summary, topic_regex};
+use super::{check_group, failure, summary, topic_regex};
 use crate::error::Refusal;
 use crate::server::KafkaServer;
 
@@ -75,7 +75,7 @@ async fn answer(
     version: i16,
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-    let group = match check_group(server, caller, Operation::Read, &request.group_id).await {
+    let group = match check_group(caller, Operation::Read, &request.group_id) {
         Ok(_) | Err(KafkaError::InvalidGroupId) if request.group_id.trim().is_empty() => {
             return Err(invalid("empty group id"));
         }
@@ -86,20 +86,11 @@ async fn answer(
     if request.member_id.is_empty() {
         request.member_id = new_member(client.id, server.random()).to_string();
     }
-    let (member, other) =
-        possible_members(server, &request.member_id).await.map_err(|error| match error {
-            KafkaError::UnknownMemberId => invalid(INVALID_MEMBER_ID),
-            error => error.into(),
-        })?;
+    let member = known_member(&request.member_id).map_err(|_| invalid(INVALID_MEMBER_ID))?;
     let instance = instance(request.instance_id.as_deref())?;
-    let mut answer = answer_member(server, caller, client, (&group, &member), &request).await;
-    if let (Err(Refusal { error: KafkaError::UnknownMemberId, .. }), Some(other)) = (&answer, &other) {
-        answer = answer_member(server, caller, client, (&group, other), &request).await;
-    }
+    let answer = answer_member(server, caller, client, (&group, &member), &request).await;
     if let (Err(Refusal { error: KafkaError::UnknownMemberId, .. }), Some(instance)) = (&answer, &instance)
-        && holder(server, &group, instance)
-            .await?
-            .is_some_and(|holder| holder != member && Some(holder) != other)
+        && holder(server, &group, instance).await?.is_some_and(|holder| holder != member)
     {
         let message = format!("instance {instance} belongs to another member");
         return Err(Refusal { error: KafkaError::FencedInstanceId, message });
@@ -261,7 +252,7 @@ async fn join_command(
     let assignor = assignor(request.server_assignor.as_deref())?;
     let (same_topics, same_patterns) =
         (request.subscribed_topic_names.is_none(), request.subscribed_topic_regex.is_none());
-    let patterns = patterns(server, request.subscribed_topic_regex.as_deref().unwrap_or_default()).await?;
+    let patterns = patterns(request.subscribed_topic_regex.as_deref().unwrap_or_default())?;
     // No topic can have an invalid name, so it selects none.
     let names = request.subscribed_topic_names.as_deref().unwrap_or_default();
     let topics: Vec<TopicName> = names.iter().filter_map(|name| name.parse().ok()).collect();
@@ -269,12 +260,7 @@ async fn join_command(
         true => kept_patterns(server, caller, client, (&group, &member)).await?.0,
         false => Vec::new(),
     };
-    let filter = pattern_filter::for_join(
-        &server.services.client,
-        caller,
-        if same_patterns { &kept } else { &patterns },
-    );
-    let filter = filter.await.map_err(|problem| refusal(server, &problem))?;
+    let filter = caller.topic_filter(if same_patterns { &kept } else { &patterns });
     // The state machine refuses this too, but only after all nodes have stored the request.
     let (count, max) = (
         topics.len() + filter.as_ref().map_or(0, TopicFilter::entries),
@@ -333,17 +319,11 @@ pub(super) fn assignor_name(assignor: Assignor) -> &'static str {
     }
 }
 
-async fn patterns(server: &KafkaServer, regex: &str) -> Result<Vec<TopicPattern>, Refusal> {
+fn patterns(regex: &str) -> Result<Vec<TopicPattern>, Refusal> {
     if regex.is_empty() {
         return Ok(Vec::new());
     }
-    let has_classes = server
-        .services
-        .client
-        .has_level(level::PATTERN_CLASSES)
-        .await
-        .map_err(|problem| refusal(server, &problem))?;
-    topic_regex::patterns(regex, has_classes).map_err(|error| Refusal {
+    topic_regex::patterns(regex).map_err(|error| Refusal {
         error: KafkaError::InvalidRegularExpression,
         message: format!("{error}: {regex:.1000}"),
     })

@@ -3,8 +3,6 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -12,7 +10,6 @@ use carnax_kafka::message::metadata::Broker;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{DescribeTransaction, TransactionStatus};
 
-use super::super::producer_id;
 use crate::client;
 use crate::client::software::Software;
 use crate::error::Refusal;
@@ -23,8 +20,6 @@ use crate::transaction_numbers::TransactionNumbers;
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 /// After this time, a question is a new one. It is longer than a crashed frontend stays listed.
 const REFERRAL_LIFETIME: Duration = Duration::from_secs(15);
-/// The last version of FindCoordinator that librdkafka sends.
-const LIBRDKAFKA_VERSION: i16 = 2;
 /// The version that kafkajs and kafka-go send.
 const KAFKAJS_VERSION: i16 = 2;
 /// A node id that is in no list of brokers.
@@ -52,15 +47,10 @@ pub(crate) async fn find(
     caller: &Caller,
     client_id: &str,
     last_referral: &LastReferral,
-    version: i16,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
     let brokers = server.brokers.get().await;
     let zone = client::id::zone(client_id);
-    let has_transactions = match request.key_type {
-        FindCoordinatorRequest::TRANSACTION => producer_id::check_level(server).await,
-        _ => Ok(()),
-    };
     let coordinator = |key: String| match request.key_type {
         FindCoordinatorRequest::GROUP => {
             if let Err(problem) = caller.check(Operation::Describe, Resource::Group(&key)) {
@@ -73,16 +63,12 @@ pub(crate) async fn find(
             found(key, broker)
         }
         FindCoordinatorRequest::TRANSACTION => {
-            match has_transactions
-                .clone()
-                .and_then(|()| caller.check(Operation::Describe, Resource::TransactionalId(&key)))
-            {
-                Ok(()) => {
-                    let broker = brokers.coordinator(&key, zone);
-                    found(key, broker)
-                }
-                Err(problem) => refused(key, no_coordinator(&problem, version)),
+            if let Err(problem) = caller.check(Operation::Describe, Resource::TransactionalId(&key)) {
+                let refusal = Refusal::new(KafkaError::TransactionalIdAuthorizationFailed, &problem.detail);
+                return refused(key, refusal);
             }
+            let broker = brokers.coordinator(&key, zone);
+            found(key, broker)
         }
         other => {
             refused(key, Refusal::new(KafkaError::InvalidRequest, &format!("unsupported key type {other}")))
@@ -122,7 +108,10 @@ pub(crate) async fn keep_on_connection(
             }
             // kafkajs repeats this request, but not the EndTxn that would fail after it.
             Err(problem) if problem.code.retryable() => {
-                *coordinator = refused(coordinator.key.clone(), no_coordinator(&problem, KAFKAJS_VERSION));
+                *coordinator = refused(
+                    coordinator.key.clone(),
+                    Refusal::new(KafkaError::CoordinatorNotAvailable, &problem.detail),
+                );
                 return;
             }
             // The id is new, or has expired.
@@ -135,21 +124,6 @@ pub(crate) async fn keep_on_connection(
         broker if broker.node_id == own => *coordinator = found(coordinator.key.clone(), broker),
         _ => coordinator.node_id = UNLISTED_NODE_ID,
     }
-}
-
-/// Why a transactional id has no coordinator.
-///
-/// librdkafka retries until its timeout after any error but a failed authorization. Other clients stop at once if the
-/// cluster has no transactions, and after that error they would report a missing permission instead of the reason.
-fn no_coordinator(problem: &Problem, version: i16) -> Refusal {
-    let error = match problem.code {
-        ErrorCode::FeatureLevelTooLow if version > LIBRDKAFKA_VERSION => KafkaError::UnsupportedVersion,
-        ErrorCode::FeatureLevelTooLow | ErrorCode::Forbidden => {
-            KafkaError::TransactionalIdAuthorizationFailed
-        }
-        _ => KafkaError::CoordinatorNotAvailable,
-    };
-    Refusal::new(error, &problem.detail)
 }
 
 fn found(key: String, broker: &Broker) -> Coordinator {

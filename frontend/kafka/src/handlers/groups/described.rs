@@ -24,7 +24,7 @@ pub(super) async fn find(
     group_id: &str,
     size: ResponseSize,
 ) -> Result<Option<Described>, KafkaError> {
-    let Some(name) = possible_group(server, caller, Operation::Describe, group_id).await? else {
+    let Some(name) = possible_group(caller, Operation::Describe, group_id)? else {
         return Ok(None);
     };
     if size.is_full() {

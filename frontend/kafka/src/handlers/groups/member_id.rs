@@ -2,10 +2,6 @@
 
 use carnax_core::name::{InstanceId, MemberId};
 use carnax_kafka::KafkaError;
-use carnax_rpc::level;
-
-use super::failure;
-use crate::server::KafkaServer;
 
 /// Characters of the client id at the start of a member id.
 const PREFIX_MAX: usize = 64;
@@ -22,27 +18,6 @@ pub(super) fn new_member(client: &str, random: [u64; 2]) -> MemberId {
 /// The name of a member whose id a client has sent. Bytes that a name cannot have are escaped.
 pub(super) fn known_member(id: &str) -> Result<MemberId, KafkaError> {
     id.parse().or_else(|_| escape(id).parse()).map_err(|_| KafkaError::UnknownMemberId)
-}
-
-/// The name with which a member joins, and another one that it has if it joined at another feature level.
-///
-/// librdkafka creates ids in base64. Below level 12, they become the variant for URLs, as in older frontends.
-pub(super) async fn possible_members(
-    server: &KafkaServer,
-    id: &str,
-) -> Result<(MemberId, Option<MemberId>), KafkaError> {
-    let former = id.contains(['+', '/']).then(|| id.replace('+', "-").replace('/', "_"));
-    let Some(former) = former.and_then(|former| former.parse().ok()) else {
-        return Ok((known_member(id)?, None));
-    };
-    let Ok(exact) = known_member(id) else { return Ok((former, None)) };
-    let is_exact = server
-        .services
-        .client
-        .has_level(level::ANY_GROUP_NAME)
-        .await
-        .map_err(|problem| failure(server, "group request", &problem))?;
-    Ok(if is_exact { (exact, Some(former)) } else { (former, Some(exact)) })
 }
 
 /// The id that the client of a member has sent.

@@ -82,7 +82,7 @@ pub(crate) async fn join(
     let needs_id = version >= MEMBER_ID_REQUIRED_VERSION
         && request.member_id.is_empty()
         && request.group_instance_id.is_none();
-    let command = match join_command(server, caller, client, request).await {
+    let command = match join_command(server, caller, client, request) {
         Ok(command) => command,
         Err(error) => return failed(error),
     };
@@ -99,13 +99,13 @@ pub(crate) async fn join(
     }
 }
 
-async fn join_command(
+fn join_command(
     server: &KafkaServer,
     caller: &Caller,
     client: Client<'_>,
     request: JoinGroupRequest,
 ) -> Result<JoinClassicGroup, KafkaError> {
-    let group = check_group(server, caller, Operation::Read, &request.group_id).await?;
+    let group = check_group(caller, Operation::Read, &request.group_id)?;
     let timeout = |millis| u64::try_from(millis).unwrap_or(0);
     let session_timeout_millis = timeout(request.session_timeout_ms);
     let allowed = limits::MEMBER_SESSION_MIN..=limits::MEMBER_SESSION_MAX;
@@ -215,11 +215,10 @@ pub(crate) async fn sync(
     if version >= SYNC_PROTOCOL_VERSION && (protocol_type.is_none() || protocol_name.is_none()) {
         return failed(KafkaError::InconsistentGroupProtocol);
     }
-    let Member { group, member, generation, instance } =
-        match Member::parse(server, caller, request.member).await {
-            Ok(member) => member,
-            Err(error) => return failed(error),
-        };
+    let Member { group, member, generation, instance } = match Member::parse(caller, request.member) {
+        Ok(member) => member,
+        Err(error) => return failed(error),
+    };
     // Assignments for others than members are ignored.
     let assignments = request.assignments.into_iter();
     let assignments =
@@ -251,11 +250,10 @@ pub(crate) async fn heartbeat(
     caller: &Caller,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let Member { group, member, generation, instance } =
-        match Member::parse(server, caller, request.member).await {
-            Ok(member) => member,
-            Err(error) => return HeartbeatResponse { error },
-        };
+    let Member { group, member, generation, instance } = match Member::parse(caller, request.member) {
+        Ok(member) => member,
+        Err(error) => return HeartbeatResponse { error },
+    };
     let command = HeartbeatClassicGroup { group, member, instance, generation };
     let error =
         match server.services.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
@@ -272,7 +270,7 @@ pub(crate) async fn leave(
     version: i16,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
-    let group = match check_group(server, caller, Operation::Read, &request.group_id).await {
+    let group = match check_group(caller, Operation::Read, &request.group_id) {
         Ok(group) => group,
         Err(error) => return LeaveGroupResponse { error, members: Vec::new() },
     };
@@ -340,9 +338,9 @@ struct Member {
 }
 
 impl Member {
-    async fn parse(server: &KafkaServer, caller: &Caller, member: GroupMember) -> Result<Self, KafkaError> {
+    fn parse(caller: &Caller, member: GroupMember) -> Result<Self, KafkaError> {
         Ok(Self {
-            group: check_group(server, caller, Operation::Read, &member.group_id).await?,
+            group: check_group(caller, Operation::Read, &member.group_id)?,
             member: known_member(&member.member_id)?,
             generation: u32::try_from(member.generation_id).unwrap_or(NO_GENERATION),
             instance: instance(member.group_instance_id.as_deref())?,

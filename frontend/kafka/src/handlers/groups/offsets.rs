@@ -9,7 +9,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::name::{GroupName, MemberId};
+use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
@@ -24,7 +24,7 @@ use carnax_rpc::acl::Operation;
 use carnax_rpc::{CommitOffsets, CommittedNow, OffsetCommit};
 
 use super::super::topic_lookup::{TopicKey, existing_partition, find_all};
-use super::member_id::{instance, possible_members};
+use super::member_id::{instance, known_member};
 use super::membership::{Client, NO_GENERATION};
 use super::{check_group, summary};
 use crate::error;
@@ -70,17 +70,11 @@ pub(crate) async fn commit(
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let generation = request.member.generation_id;
-    let (mut command, other) = match commit_command(server, caller, request.member).await {
-        Ok(found) => found,
+    let command = match commit_command(server, caller, request.member).await {
+        Ok(command) => command,
         Err(error) => return OffsetCommitResponse { topics: all_refused(request.topics, error) },
     };
     let mut topics = commit_all(server, caller, client, &command, &request.topics, |_| false).await;
-    if let (Some((member, _)), Some(other)) = (&mut command.member, other)
-        && has_error(&topics, KafkaError::UnknownMemberId)
-    {
-        *member = other;
-        topics = commit_all(server, caller, client, &command, &request.topics, |_| false).await;
-    }
     // Kafka's error for a former member depends on the group.
     let refusals = [KafkaError::UnknownMemberId, KafkaError::IllegalGeneration];
     if command.member.is_some() && refusals.into_iter().any(|refusal| has_error(&topics, refusal)) {
@@ -112,13 +106,13 @@ pub(crate) fn all_refused(topics: Vec<CommitTopic>, error: KafkaError) -> Vec<To
     topics.into_iter().map(refused).collect()
 }
 
-/// A command without offsets, and the other name that its member may have.
+/// A command without offsets.
 pub(crate) async fn commit_command(
     server: &KafkaServer,
     caller: &Caller,
     sender: GroupMember,
-) -> Result<(CommitOffsets, Option<MemberId>), KafkaError> {
-    let group = check_group(server, caller, Operation::Read, &sender.group_id).await?;
+) -> Result<CommitOffsets, KafkaError> {
+    let group = check_group(caller, Operation::Read, &sender.group_id)?;
     let generation = u32::try_from(sender.generation_id).ok();
     // Without a generation, any client may commit for a group without members, even if it sends a member id.
     if generation.is_none()
@@ -127,12 +121,11 @@ pub(crate) async fn commit_command(
     {
         // A reset looks like the commit of a consumer with assigned partitions, which is too frequent for an attempt.
         caller.note("group.commit", carnax_rpc::acl::Resource::Group(group.as_str()), None);
-        return Ok((CommitOffsets { only_if_empty: true, ..without_member(caller, group) }, None));
+        return Ok(CommitOffsets { only_if_empty: true, ..without_member(caller, group) });
     }
-    let (member, other) = possible_members(server, &sender.member_id).await?;
-    let member = Some((member, generation.unwrap_or(NO_GENERATION)));
+    let member = Some((known_member(&sender.member_id)?, generation.unwrap_or(NO_GENERATION)));
     let instance = instance(sender.group_instance_id.as_deref())?;
-    Ok((CommitOffsets { member, instance, ..without_member(caller, group) }, other))
+    Ok(CommitOffsets { member, instance, ..without_member(caller, group) })
 }
 
 fn without_member(caller: &Caller, group: GroupName) -> CommitOffsets {

@@ -1,8 +1,7 @@
 //! Regular expressions for topic names, as far as topic patterns can express them.
 //!
 //! The metadata nodes match every new topic against the patterns of all groups, so they do not run arbitrary
-//! expressions. Alternatives become several patterns, and so do small character classes below feature level 12, where
-//! patterns have no classes. As in Kafka, an expression matches whole names.
+//! expressions. Alternatives become several patterns. As in Kafka, an expression matches whole names.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -39,7 +38,7 @@ pub(crate) enum RegexError {
     #[error("invalid regular expression")]
     Invalid,
     #[error(
-        "unsupported regular expression: use characters of topic names, classes, alternatives and quantifiers, but `*` and `+` only after one character or class (below feature level 12, only after `.`)"
+        "unsupported regular expression: use characters of topic names, classes, alternatives and quantifiers, but `*` and `+` only after one character or class"
     )]
     Unsupported,
     #[error("too many alternatives in regular expression: limit {}", limits::GROUP_PATTERNS_MAX)]
@@ -47,13 +46,13 @@ pub(crate) enum RegexError {
 }
 
 /// The patterns that together match the same names as the expression.
-pub(crate) fn patterns(regex: &str, has_classes: bool) -> Result<Vec<TopicPattern>, RegexError> {
+pub(crate) fn patterns(regex: &str) -> Result<Vec<TopicPattern>, RegexError> {
     if regex.len() > REGEX_BYTES_MAX {
         return Err(RegexError::TooLong);
     }
     let regex = unquoted(regex);
     let rest = regex.chars().peekable();
-    let mut parser = Parser { rest, depth: 0, has_ended: false, has_classes, ignores_case: false };
+    let mut parser = Parser { rest, depth: 0, has_ended: false, ignores_case: false };
     let texts = parser.alternatives(true)?;
     if parser.rest.next().is_some() {
         return Err(RegexError::Invalid);
@@ -91,8 +90,6 @@ struct Parser<'a> {
     depth: usize,
     /// Whether an alternative has ended with `$`, so that nothing may follow.
     has_ended: bool,
-    /// Whether the patterns may have classes.
-    has_classes: bool,
     /// Set by `(?i)`, up to the end of its group.
     ignores_case: bool,
 }
@@ -243,7 +240,7 @@ impl Parser<'_> {
         if characters.is_empty() {
             return Err(RegexError::Unsupported);
         }
-        if characters.len() == 1 || !self.has_classes {
+        if characters.len() == 1 {
             return Ok(characters.iter().map(char::to_string).collect());
         }
         // The hyphen is the lowest character, so it comes first, and is in no range.
@@ -296,7 +293,7 @@ impl Parser<'_> {
     /// Translates `+`. Only single characters can be repeated without limit.
     fn one_or_more(&self, item: &[String]) -> Result<String, RegexError> {
         match item {
-            [text] if self.has_classes && text.len() == 1 && text != "*" => Ok(format!("[{text}]+")),
+            [text] if text.len() == 1 && text != "*" => Ok(format!("[{text}]+")),
             [text] if text.rfind('[') == Some(0) && text.ends_with(']') => Ok(format!("{text}+")),
             _ => Err(RegexError::Unsupported),
         }
@@ -334,7 +331,7 @@ mod tests {
     use super::*;
 
     fn texts(regex: &str) -> Vec<String> {
-        patterns(regex, true).unwrap().iter().map(ToString::to_string).collect()
+        patterns(regex).unwrap().iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -346,23 +343,9 @@ mod tests {
     }
 
     #[test]
-    fn below_level_12_small_classes_become_alternatives() {
-        let texts = |regex| -> Vec<String> {
-            patterns(regex, false).unwrap().iter().map(ToString::to_string).collect()
-        };
-        assert_eq!(texts("x[a-c_]"), ["x_", "xa", "xb", "xc"]);
-        assert_eq!(texts("[a-]"), ["-", "a"]);
-        assert_eq!(texts(r"v\d").len(), 10);
-        assert_eq!(patterns(r"\d\d\d", false), Err(RegexError::TooManyAlternatives));
-        for regex in ["a+", "[a-z]*"] {
-            assert_eq!(patterns(regex, false), Err(RegexError::Unsupported), "{regex}");
-        }
-    }
-
-    #[test]
     fn patterns_are_described_as_an_expression() {
         for expression in ["a.*", r"a\.b.|[-\.0-9]+x"] {
-            assert_eq!(regex(&patterns(expression, true).unwrap()), expression);
+            assert_eq!(regex(&patterns(expression).unwrap()), expression);
         }
     }
 
@@ -385,7 +368,7 @@ mod tests {
     #[test]
     fn other_expressions_are_refused() {
         for regex in ["(a", "a)", "*", "[a", "a\\", "a{2", "a{2,1}", "[b-a]", "a**"] {
-            assert_eq!(patterns(regex, true), Err(RegexError::Invalid), "{regex}");
+            assert_eq!(patterns(regex), Err(RegexError::Invalid), "{regex}");
         }
         for regex in [
             "(ab)+",
@@ -403,10 +386,10 @@ mod tests {
             "",
             "a|",
         ] {
-            assert_eq!(patterns(regex, true), Err(RegexError::Unsupported), "{regex}");
+            assert_eq!(patterns(regex), Err(RegexError::Unsupported), "{regex}");
         }
-        assert_eq!(patterns("(a|b){7}", true), Err(RegexError::TooManyAlternatives));
-        assert_eq!(patterns(&"a".repeat(REGEX_BYTES_MAX + 1), true), Err(RegexError::TooLong));
-        assert_eq!(patterns(&"(".repeat(100), true), Err(RegexError::Unsupported));
+        assert_eq!(patterns("(a|b){7}"), Err(RegexError::TooManyAlternatives));
+        assert_eq!(patterns(&"a".repeat(REGEX_BYTES_MAX + 1)), Err(RegexError::TooLong));
+        assert_eq!(patterns(&"(".repeat(100)), Err(RegexError::Unsupported));
     }
 }

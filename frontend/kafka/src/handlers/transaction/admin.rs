@@ -12,12 +12,12 @@ use carnax_kafka::message::transaction::{
 };
 use carnax_kafka::{ApiKey, KafkaError};
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionState, level};
+use carnax_rpc::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionState};
 
 use crate::error;
 use crate::handlers::groups::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
 use crate::handlers::groups::topic_regex;
-use crate::handlers::{producer_id, repeated};
+use crate::handlers::repeated;
 use crate::server::{KafkaServer, report};
 
 const STATES: [TransactionState; 4] = [
@@ -35,18 +35,16 @@ pub(crate) async fn describe(
     mut request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     repeated::remove(&mut request.transactional_ids, Clone::clone);
-    let level = producer_id::check_level(server).await;
     let mut size = ResponseSize::default();
     let mut transaction_states = Vec::new();
     for id in request.transactional_ids {
-        let found = match &level {
+        let found = match id.as_str() {
             _ if caller.check(Operation::Describe, Resource::TransactionalId(&id)).is_err() => {
                 Err(KafkaError::TransactionalIdAuthorizationFailed)
             }
-            _ if id.is_empty() => Err(KafkaError::InvalidRequest),
+            "" => Err(KafkaError::InvalidRequest),
             _ if size.is_full() => Err(NO_ROOM),
-            Err(problem) => Err(not_described(server, problem)),
-            Ok(()) => description(server, &id).await,
+            _ => description(server, &id).await,
         };
         let state = match found {
             Ok(found) => described(caller, id, found),
@@ -85,7 +83,7 @@ async fn description(server: &KafkaServer, id: &str) -> Result<TransactionDescri
 
 fn not_described(server: &KafkaServer, problem: &Problem) -> KafkaError {
     match problem.code {
-        ErrorCode::TransactionNotFound | ErrorCode::FeatureLevelTooLow => KafkaError::TransactionalIdNotFound,
+        ErrorCode::TransactionNotFound => KafkaError::TransactionalIdNotFound,
         _ => failure(server, ApiKey::DescribeTransactions, problem),
     }
 }
@@ -137,12 +135,11 @@ async fn wanted(
     let is_wanted =
         |state: &TransactionState| request.state_filters.iter().any(|name| name == state_name(*state));
     let states: Vec<_> = STATES.into_iter().filter(is_wanted).collect();
-    let has_none = states.is_empty() && !request.state_filters.is_empty();
-    if has_none || !server.services.client.has_level(level::TRANSACTIONS).await.map_err(failed)? {
+    if states.is_empty() && !request.state_filters.is_empty() {
         return Ok(Vec::new());
     }
     let regex = request.transactional_id_pattern.as_deref().filter(|regex| !regex.is_empty());
-    let patterns = regex.map(|regex| topic_regex::patterns(regex, true)).transpose();
+    let patterns = regex.map(topic_regex::patterns).transpose();
     let patterns = patterns.map_err(|_| KafkaError::InvalidRegularExpression)?;
     let brokers = server.brokers.get().await;
     let is_listed = |id: &str| {

@@ -1,7 +1,6 @@
 //! AddOffsetsToTxn and TxnOffsetCommit: the offsets of a group as part of a transaction.
 
 use carnax_core::limits;
-use carnax_core::name::MemberId;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::CommitTopic;
 use carnax_kafka::message::membership::GroupMember;
@@ -30,18 +29,12 @@ impl ProducerRequest<'_> {
     /// TxnOffsetCommit.
     pub(crate) async fn stage_offsets(self, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
         let TxnOffsetCommitRequest { producer, member, topics } = request;
-        let (mut command, other) = match self.stage_command(&producer, member).await {
-            Ok(found) => found,
+        let command = match self.stage_command(&producer, member).await {
+            Ok(command) => command,
             Err(error) => return TxnOffsetCommitResponse { topics: all_refused(topics, error) },
         };
         let _request = self.server.waiting_producers.receive(&command.id, None);
-        let (mut checked, mut error) = self.stage(&command, &topics).await;
-        if let (Some(KafkaError::UnknownMemberId), Some((member, _)), Some(other)) =
-            (error, &mut command.member, other)
-        {
-            *member = other;
-            (checked, error) = self.stage(&command, &topics).await;
-        }
+        let (mut checked, error) = self.stage(&command, &topics).await;
         // A topic in the cache was deleted. The second attempt tells which.
         if error == Some(KafkaError::UnknownTopicOrPartition) {
             checked.names.iter().for_each(|name| self.server.services.topics.remove(name));
@@ -51,9 +44,9 @@ impl ProducerRequest<'_> {
     }
 
     async fn try_to_add_group(self, request: &AddOffsetsToTxnRequest) -> Result<(), KafkaError> {
-        let (id, pair) = self.producer(&request.producer).await?;
+        let (id, pair) = self.producer(&request.producer)?;
         let _request = self.server.waiting_producers.receive(&id, None);
-        let group = Some(check_group(self.server, self.caller, Operation::Read, &request.group_id).await?);
+        let group = Some(check_group(self.caller, Operation::Read, &request.group_id)?);
         let command = AddToTransaction { id: id.clone(), pair, partitions: Vec::new(), group };
         self.numbers.learn(self.command(command).await?);
         if self.software.is_librdkafka() {
@@ -62,17 +55,17 @@ impl ProducerRequest<'_> {
         Ok(())
     }
 
-    /// A command without offsets, and the other name that its member may have.
+    /// A command without offsets.
     async fn stage_command(
         self,
         producer: &TransactionalProducer,
         sender: GroupMember,
-    ) -> Result<(StageOffsets, Option<MemberId>), KafkaError> {
-        let (id, pair) = self.producer(producer).await?;
-        let (CommitOffsets { group, member, instance, .. }, other) =
+    ) -> Result<StageOffsets, KafkaError> {
+        let (id, pair) = self.producer(producer)?;
+        let CommitOffsets { group, member, instance, .. } =
             commit_command(self.server, self.caller, sender).await?;
         let adds = self.version >= ADDS_VERSION;
-        Ok((StageOffsets { id, pair, group, member, instance, adds, offsets: Vec::new() }, other))
+        Ok(StageOffsets { id, pair, group, member, instance, adds, offsets: Vec::new() })
     }
 
     /// Stores the valid offsets, in as many commands like `command` as necessary. Returns the result of each partition, and

@@ -143,12 +143,12 @@ impl AtomicAppend {
     }
 
     /// The same append, whose records are dead letters or come from them. `originals` has the message that has died for each
-    /// record; it must be empty below feature level 15.
+    /// record.
     pub fn copying(self, originals: Vec<Option<MessageId>>) -> Self {
         Self { with_ids: !originals.is_empty(), originals, ..self }
     }
 
-    /// Lets the append fail unless a queue reads all its topics. Feature level 15.
+    /// Lets the append fail unless a queue reads all its topics.
     pub fn require_reader(&mut self, queue: GroupName) {
         self.reader = Some(queue);
     }
@@ -219,11 +219,6 @@ impl AtomicAppend {
     pub(super) fn needs_encoding(&self) -> bool {
         let AtomicRecords::Records(records) = &self.records else { return false };
         records.iter().any(|atomic| atomic.record.kind == ValueKind::ToEncode)
-    }
-
-    /// The group whose offsets are committed.
-    pub fn group(&self) -> Option<&GroupName> {
-        self.group.as_ref().map(|offsets| &offsets.group)
     }
 
     /// The queue whose messages are acknowledged.

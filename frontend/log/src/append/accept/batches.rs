@@ -258,7 +258,7 @@ fn split(sent: &SentBatches) -> Result<Vec<Batch>, Problem> {
 
 fn in_batch(problem: Problem, partition: PartitionIndex, index: usize, at: usize) -> Problem {
     let detail = format!("batch {index} of partition {partition}, at byte {at}: {}", problem.detail);
-    Problem { detail, ..problem }.with(|facts| facts.partition = Some(partition))
+    problem.with_detail(detail).with(|facts| facts.partition = Some(partition))
 }
 
 fn invalid(error: BatchError) -> Problem {

@@ -61,7 +61,7 @@ impl Accept {
     /// - The requests of one segment are submitted together, and the next segment only after all of them have a result.
     ///   An order key therefore never has undecided requests in two segments.
     /// - Within a segment, the requests of an order key are adjacent. If the state machine refuses one, it refuses the
-    ///   next: by rule from feature level 14 on, and before that because both meet the same limits.
+    ///   next.
     pub fn append_all<'a>(
         &'a self,
         appends: Vec<BulkAppend>,

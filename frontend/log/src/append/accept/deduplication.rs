@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::MessageId;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::MetadataClient;
@@ -69,7 +68,7 @@ pub(super) async fn stored_response(
         Ok(Some(UnitOutcome::Duplicate { slices, append_time })) => {
             Ok(Some(Appended { slices, append_time, duplicate: true, budget_wait: Duration::ZERO }))
         }
-        Ok(_) | Err(Problem { code: ErrorCode::RouteNotFound, .. }) => Ok(None),
+        Ok(_) => Ok(None),
         Err(problem) => Err(problem),
     }
 }

@@ -9,8 +9,8 @@ use carnax_core::record::{BatchError, DELIVER_AT_HEADER, Record};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_frontend_base::cpu_bound::{Budget, with_records};
+use carnax_rpc::KeyHashes;
 use carnax_rpc::schedule::{AHEAD_MAX, DeliveryTime, ScheduleBlock, UNIT_BLOCKS_MAX, delivery_time};
-use carnax_rpc::{KeyHashes, level};
 
 use super::Accept;
 use super::timestamp::SECONDS;
@@ -23,21 +23,14 @@ type Blocks = Vec<(TopicPartition, ScheduleBlock)>;
 
 impl Accept {
     /// # Errors
-    /// `invalid_value`, and `feature_level_too_low` for a time in the future.
+    /// `invalid_value`.
     pub(super) async fn mark_scheduled(&self, unit: &mut Unit) -> Result<(), Problem> {
         if !unit.has_delivery_times {
             return Ok(());
         }
         let now = self.context.now().await?;
-        let blocks = with_records(|budget| blocks(unit, now, budget))?;
-        match Box::pin(self.context.client.check_level(level::SCHEDULING, "a delivery time")).await {
-            // Past times are marked too, because only the leader's clock decides.
-            Ok(()) => unit.commit.scheduled = blocks,
-            Err(problem)
-                if problem.code == ErrorCode::FeatureLevelTooLow
-                    && blocks.iter().all(|(_, block)| block.latest() <= now) => {}
-            Err(problem) => return Err(problem),
-        }
+        // Past times are marked too, because only the leader's clock decides.
+        unit.commit.scheduled = with_records(|budget| blocks(unit, now, budget))?;
         Ok(())
     }
 }

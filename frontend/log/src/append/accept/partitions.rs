@@ -17,13 +17,14 @@ use carnax_core::problem::Problem;
 use carnax_core::record::{Batch, BatchHeader, clear_transactional};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::SchemaValidation;
 use carnax_frontend_base::access::memory::reserve_more;
 use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_base::metrics::Metrics;
 use carnax_platform::requests::Cause;
-use carnax_rpc::{BatchLink, BatchStamp, Predecessor, UnitCommit, UnitSlice, UnitTransaction};
+use carnax_rpc::{
+    BatchLink, BatchStamp, Predecessor, SchemaValidation, UnitCommit, UnitSlice, UnitTransaction,
+};
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
@@ -129,11 +130,10 @@ impl Accept {
     }
 
     /// Validates and submits appends in order. Waits while the queue of the pipeline is full. Returns one result for each
-    /// append. `producers` is the error for batches of idempotent producers, if the cluster does not support them.
+    /// append.
     pub fn submit_partitions<'a>(
         &'a self,
         appends: Vec<PartitionAppend>,
-        producers: &'a Result<(), Problem>,
         mut memory: OwnedSemaphorePermit,
         token: Option<&'a TokenId>,
         sending: Sending,
@@ -155,7 +155,7 @@ impl Accept {
                 let log_append_time = target.topic.log_append_time;
                 let content = result.as_ref().ok().map(|valid| valid.content.finish());
                 let accepted = match result {
-                    Ok(valid) => self.accept_batches(target, valid, producers, &mut queries).await,
+                    Ok(valid) => self.accept_batches(target, valid, &mut queries).await,
                     Err(problem) => Err(problem.into()),
                 };
                 let (reply, result) = oneshot::channel();
@@ -226,13 +226,9 @@ impl Accept {
         &self,
         Target { topic, transaction, predecessor, sends_ahead }: Target,
         valid: ValidBatches,
-        producers: &Result<(), Problem>,
         queries: &mut Queries,
     ) -> Result<Accepted, RefusedAppend> {
         let stamp = batch_stamp(&valid.batches)?;
-        if stamp.is_some() {
-            producers.clone()?;
-        }
         let Some(first) = valid.batches.first() else { return Ok(Accepted::Empty) };
         let on = TopicPartition { topic: topic.id, partition: valid.partition };
         let link = stamp.map(|_| BatchLink { content: valid.content.finish(), predecessor, sends_ahead });

@@ -76,6 +76,6 @@ pub(super) fn check_batches(topic: &Topic, batches: &[Batch]) -> Result<(), Inva
     });
     checked.map_err(|problem: Problem| {
         let detail = format!("record {position}: {}", problem.detail);
-        InvalidRecord { position, problem: Problem { detail, ..problem } }
+        InvalidRecord { position, problem: problem.with_detail(detail) }
     })
 }

@@ -14,7 +14,6 @@
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_rpc::level;
 use tokio::time::Instant;
 
 use super::AppendPipeline;
@@ -75,7 +74,6 @@ impl AppendPipeline {
         let now = self.started.elapsed();
         let submissions = group.as_ref();
         let has_quorum = submissions.iter().all(|submission| submission.content.has_quorum());
-        self.has_seen_quorum |= has_quorum;
 
         // Subjects are computed only where `quorum` topics are in use.
         if has_quorum || !self.small.is_empty() || !self.following.is_empty() {
@@ -84,8 +82,7 @@ impl AppendPipeline {
             for kind in SmallSegment::ALL {
                 let segment = self.small_segment(kind);
                 let must_close = if chosen == Some(kind) {
-                    !segment.has_room_for(submissions)
-                        || segment.object_bytes_with(submissions) > self.inline_bytes_max()
+                    !segment.has_room_for(submissions) || segment.object_bytes_with(submissions) > LARGE_BYTES
                 } else {
                     subjects.overlaps(segment.subjects())
                 };
@@ -99,8 +96,7 @@ impl AppendPipeline {
             }
         }
 
-        let stays_inline =
-            || has_quorum && self.open.object_bytes_with(submissions) <= self.inline_bytes_max();
+        let stays_inline = || has_quorum && self.open.object_bytes_with(submissions) <= LARGE_BYTES;
         if !self.open.has_room_for(submissions) || self.is_open_inline() && !stays_inline() {
             self.close_open();
         }
@@ -123,7 +119,7 @@ impl AppendPipeline {
         let bytes = OpenSegment::new(0).object_bytes_with(submissions);
         let is_awaited = submissions.iter().any(|submission| submission.sending != Sending::Continues);
         let is_paid = self.time_until_paid(bytes, is_awaited).is_zero() && self.inline.pause(now).is_zero();
-        if bytes > self.inline_bytes_max() || !is_paid || subjects.overlaps(self.open.subjects()) {
+        if bytes > LARGE_BYTES || !is_paid || subjects.overlaps(self.open.subjects()) {
             return None;
         }
 
@@ -136,20 +132,9 @@ impl AppendPipeline {
         }
     }
 
-    /// The largest inline segment at the feature level of the cluster, as far as that is known.
-    fn inline_bytes_max(&self) -> u64 {
-        if self.context.client.level_seen() >= level::LARGE_INLINE {
-            LARGE_BYTES
-        } else {
-            limits::INLINE_SEGMENT_BYTES_MAX_V0_2 as u64
-        }
-    }
-
-    /// Whether writers that wait need no budget. The operator's own limit applies to all writers, and so does the default
-    /// while the metadata nodes have no limit of their own.
+    /// Whether writers that wait need no budget. The operator's own limit applies to all writers.
     fn exempts_waiting_writers(&self) -> bool {
         self.context.settings.inline_bytes_per_second.is_none()
-            && self.context.client.level_seen() >= level::INLINE_RATE
     }
 
     /// The bytes of a segment that the inline budget has to pay.
@@ -169,7 +154,7 @@ impl AppendPipeline {
 
     /// Whether the open segment can be committed without an upload.
     pub(super) fn is_open_inline(&self) -> bool {
-        self.open.object_bytes() <= self.inline_bytes_max() && self.inline_wait().is_zero()
+        self.open.object_bytes() <= LARGE_BYTES && self.inline_wait().is_zero()
     }
 
     /// The time until the open segment can be closed without the PUT budget; the maximum if that is never.
@@ -180,7 +165,7 @@ impl AppendPipeline {
             return Duration::ZERO;
         }
 
-        if !self.open.has_quorum() || bytes > self.inline_bytes_max() && bytes <= LARGE_BYTES {
+        if !self.open.has_quorum() {
             return Duration::MAX;
         }
         let unpaid = self.time_until_paid(bytes, self.open.awaited_bytes() > 0);
@@ -224,7 +209,7 @@ impl AppendPipeline {
     pub(super) fn close_open_if_due(&mut self) -> Option<Duration> {
         // Read once: a small segment must not be uploaded because the budget has grown between two calls.
         let inline_wait = self.inline_wait();
-        if inline_wait.is_zero() && self.open.object_bytes() <= self.inline_bytes_max() {
+        if inline_wait.is_zero() && self.open.object_bytes() <= LARGE_BYTES {
             if self.can_commit(&self.open) {
                 self.close_open();
             }
@@ -311,7 +296,7 @@ impl AppendPipeline {
         let charged_bytes = self.charged_bytes(&segment);
         let closed = segment.close();
         let now = self.started.elapsed();
-        let stage = match Stage::of_closed(closed.units, is_inline.then_some(self.inline_bytes_max())) {
+        let stage = match Stage::of_closed(closed.units, is_inline.then_some(LARGE_BYTES)) {
             Ok(stage) => stage,
             Err(problem) => return self.fail_units(closed.acks, &problem),
         };

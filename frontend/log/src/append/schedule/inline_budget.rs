@@ -8,11 +8,12 @@
 
 use std::time::Duration;
 
-use carnax_core::limits;
 use carnax_core::time::Backoff;
 
 /// The default rate. Above it, shared uploads within the default PUT budget soon cost less.
 pub(crate) const BYTES_PER_SECOND: u64 = 256 * 1024;
+/// Even the lowest rate saves enough for a segment of this size.
+const SAVED_BYTES_MIN: u64 = 16 * 1024;
 /// Bytes that are saved while fewer are sent, unless those of one second are more.
 const SAVED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// The time in which an empty budget becomes full, unless that would be more than the maximum.
@@ -36,10 +37,9 @@ pub(crate) struct InlineBudget {
 impl InlineBudget {
     /// Creates a full budget.
     pub(crate) fn new(bytes_per_second: u64) -> Self {
-        let segment = limits::INLINE_SEGMENT_BYTES_MAX_V0_2 as u64;
         let saved_max = bytes_per_second
             .saturating_mul(REFILL_SECONDS)
-            .clamp(segment, SAVED_BYTES_MAX)
+            .clamp(SAVED_BYTES_MIN, SAVED_BYTES_MAX)
             .max(bytes_per_second);
         Self {
             bytes_per_second,

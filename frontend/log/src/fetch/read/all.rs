@@ -106,7 +106,7 @@ impl Fetch {
         loop {
             let plan = new_plan.as_ref().unwrap_or(plan);
             let reader = window.reader(target, plan, request.max_bytes);
-            match self.read(plan, &request, topic.log_append_time, reader).await {
+            match self.read(plan, &request, reader).await {
                 Ok(read) if !request.skips_holes => return Ok(Fetched::new(plan, read)),
                 Ok(mut read) => {
                     read.remove_holes(plan.start);

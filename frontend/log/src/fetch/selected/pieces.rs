@@ -206,7 +206,7 @@ impl Fetch {
         planned: &Planned,
         piece: &Piece<'_>,
     ) -> Result<SliceRead, ReadFailure> {
-        let (Content::Stored(stored), Ok(target)) = (&piece.content, &planned.target) else {
+        let (Content::Stored(stored), Ok(_)) = (&piece.content, &planned.target) else {
             return Ok(SliceRead::until(piece.offsets.end));
         };
         let (selection, Stored { plan, slice, batches, divided }) = (&planned.selection, stored);
@@ -246,7 +246,7 @@ impl Fetch {
             }
         };
         for batch in &mut read.batches {
-            batch.append_time = append_time(slice, target.topic.log_append_time);
+            batch.append_time = append_time(slice);
         }
 
         // At the end of a partition, some records are not in the object store yet.

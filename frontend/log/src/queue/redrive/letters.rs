@@ -18,7 +18,7 @@ use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::schedule::delivery_time;
-use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement, level};
+use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement};
 
 use super::{Fate, Redrive};
 use crate::append::accept::atomic::{AtomicAppend, check_unrouted};
@@ -122,8 +122,7 @@ impl LetterRedrive<'_> {
             acknowledged: claimed.into_iter().map(|range| (LEASE, range)).collect(),
         };
         let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
-        let follows_jobs = self.redrive.client().has_level(level::JOB_IDENTITY).await?;
-        let append = if follows_jobs { append.copying(originals) } else { append };
+        let append = append.copying(originals);
         let mut memory = reserve(append_memory, 0)?;
         reserve_more(
             &mut memory,

@@ -6,11 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use carnax_core::access::Operation;
 use carnax_core::limits;
-use carnax_object_store::{FaultStore, MemoryStore};
-use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, ApiVersionsRequest, DescribeTransactionsRequest, FindCoordinatorRequest,
-    ListTransactionsRequest, ProducerId,
-};
+use kafka_protocol::messages::{AddPartitionsToTxnRequest, FindCoordinatorRequest, ProducerId};
 
 use super::Protocol::{V1, V2};
 use super::offsets::{add_group, stage};
@@ -19,7 +15,6 @@ use super::{
     with_checksum,
 };
 use crate::frontend::access::{Tokens, on_groups, on_topics};
-use crate::frontend::fake_metadata::FakeMetadata;
 use crate::frontend::kafka::client::{KafkaClient, text};
 use crate::frontend::kafka::{FORBIDDEN, UNKNOWN_TOPIC, on_any_port};
 use crate::frontend::support::{start_on_cluster, start_with};
@@ -27,7 +22,6 @@ use crate::frontend::support::{start_on_cluster, start_with};
 const CORRUPT_MESSAGE: i16 = 2;
 const GROUP_AUTHORIZATION_FAILED: i16 = 30;
 const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
-const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_REQUEST: i16 = 42;
 const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
 const INVALID_TRANSACTION_TIMEOUT: i16 = 50;
@@ -191,31 +185,6 @@ async fn an_id_needs_the_grant_of_a_group() {
     assert_eq!(producer.kafka.call(3, &find("app-1")).await.error_code, 0);
     assert_eq!(errors(&mut producer).await, [ID_AUTHORIZATION_FAILED; 5]);
     assert_eq!(producer.init(4, TIMEOUT_MS).await, ID_AUTHORIZATION_FAILED);
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_their_feature_level_transactions_get_errors_that_clients_do_not_retry() {
-    let metadata = FakeMetadata::start().await;
-    metadata.report_level(11);
-    let store = Arc::new(FaultStore::new(MemoryStore::new()));
-    let frontend = start_on_cluster(metadata, store, on_any_port).await;
-    frontend.create_topic("a", 1).await;
-    let mut producer = Producer::new(KafkaClient::connect(&frontend).await, "x", V1);
-    assert_eq!(producer.init(4, TIMEOUT_MS).await, ID_AUTHORIZATION_FAILED);
-    assert_eq!(errors(&mut producer).await, [ID_AUTHORIZATION_FAILED; 5]);
-    let kafka = &mut producer.kafka;
-    assert_eq!(kafka.call(2, &find("x")).await.error_code, ID_AUTHORIZATION_FAILED);
-    let found = kafka.call(3, &find("x")).await;
-    assert_eq!(found.error_code, UNSUPPORTED_VERSION);
-    assert!(found.error_message.unwrap().contains("carnax cluster upgrade"));
-    let describe = DescribeTransactionsRequest::default().with_transactional_ids(vec![producer.id.clone()]);
-    assert_eq!(kafka.call(0, &describe).await.transaction_states[0].error_code, 105);
-    assert_eq!(kafka.call(0, &ListTransactionsRequest::default()).await.error_code, 0);
-    assert_eq!(kafka.call(4, &ApiVersionsRequest::default()).await.finalized_features, []);
-
-    frontend.metadata.report_level(12);
-    assert_eq!(kafka.call(3, &find("x")).await.error_code, 0);
-    assert!(!kafka.call(4, &ApiVersionsRequest::default()).await.finalized_features.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -136,12 +136,3 @@ async fn fetches_pass_holes_and_stop_before_open_records() {
     assert_eq!((fetched, error), (json!([["6"], 7, true]), 0));
     frontend.stop().await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn with_nodes_of_an_earlier_version_the_end_is_the_high_watermark() {
-    let frontend = start_with_topics().await;
-    frontend.metadata.disable_isolation();
-    frontend.append("a", "0").await.unwrap();
-    assert_eq!(bounds(&frontend).await, json!([1, 1]));
-    frontend.stop().await;
-}

@@ -161,19 +161,3 @@ async fn a_long_poll_ends_when_its_level_shows_something_new() {
         }
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn consumers_work_with_metadata_nodes_that_know_no_transactions() {
-    let frontend = start_with_topics().await;
-    frontend.metadata.disable_isolation();
-    frontend.create_topic("t", 2).await;
-    for topic in ["a", "t"] {
-        frontend.append(topic, "value").await.unwrap();
-    }
-    let kafka = &mut KafkaClient::connect(&frontend).await;
-    for level in [COMMITTED, UNCOMMITTED] {
-        assert_eq!(read(kafka, level, 0).await, (1, 1, "0:value".into()));
-        assert_eq!((list(kafka, level, LATEST, 1).await, list(kafka, level, LATEST, 2).await), (1, 1));
-    }
-    assert_eq!(super::offsets::committed(kafka, "a", 0, true).await, (0, -1));
-}

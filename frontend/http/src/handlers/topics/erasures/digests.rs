@@ -20,13 +20,11 @@ pub(super) struct Keys<'a> {
     pub(super) versions: &'a [Registered],
     /// The schemas that `bytes` name.
     pub(super) named: &'a Resolved,
-    /// Whether workers decode keys. Otherwise they compare encodings.
-    pub(super) are_decoded: bool,
 }
 
 impl Keys<'_> {
     /// A text that fits no version of the subject is refused, because it is probably misspelled.
-    pub(super) fn digests(&self, salt: Salt) -> Result<(Arc<[u128]>, Option<GivenKeys>), Problem> {
+    pub(super) fn digests(&self, salt: Salt) -> Result<(Arc<[u128]>, GivenKeys), Problem> {
         let keys_max = ERASURE_DIGESTS_MAX / (2 + 4 * self.versions.len());
         if !self.texts.is_empty() && self.texts.len() + self.bytes.len() > keys_max {
             let versions = self.versions.len();
@@ -38,23 +36,17 @@ impl Keys<'_> {
         let mut need_decoding = !self.texts.is_empty();
         for (position, text) in (0_u16..).zip(self.texts) {
             let mut own = vec![salt.of_stored(text.as_bytes(), false)];
-            let readings = KeyValue::readings(text);
-            let readings = readings.iter().take(if self.are_decoded { usize::MAX } else { 1 });
-            own.extend(readings.map(|json| salt.of_json(json)));
+            own.extend(KeyValue::readings(text).iter().map(|json| salt.of_json(json)));
             for (version, encoded) in self.encodings(text, position)? {
-                if self.are_decoded {
-                    let value = Frame::parse(&encoded, None)
-                        .and_then(|frame| KeyValue::of_frame(&frame, Some(&version.schema)).ok());
-                    own.extend(value.map(|value| salt.of_json(&value.identity)));
-                } else {
-                    own.extend(salt.of_encoded(&encoded, version));
-                }
+                let value = Frame::parse(&encoded, None)
+                    .and_then(|frame| KeyValue::of_frame(&frame, Some(&version.schema)).ok());
+                own.extend(value.map(|value| salt.of_json(&value.identity)));
             }
             digests.extend(own.into_iter().map(|digest| (digest, position)));
         }
         for (position, key) in (0_u16..).skip(self.texts.len()).zip(self.bytes) {
             let mut own = vec![salt.of_stored(key, false), salt.of_stored(key, true)];
-            if let Some(KeyValue { identity, .. }) = self.value_of(key).filter(|_| self.are_decoded) {
+            if let Some(KeyValue { identity, .. }) = self.value_of(key) {
                 // A table also takes the text `17` for the number 17.
                 own.extend([salt.of_json(&identity), salt.of_stored(identity.as_bytes(), false)]);
                 need_decoding = true;
@@ -62,7 +54,7 @@ impl Keys<'_> {
             digests.extend(own.into_iter().map(|digest| (digest, position)));
         }
         let positions = digests.iter().map(|(_, position)| *position).collect();
-        let given = self.are_decoded.then_some(GivenKeys { positions, need_decoding });
+        let given = GivenKeys { positions, need_decoding };
         Ok((digests.into_iter().map(|(digest, _)| digest).collect(), given))
     }
 

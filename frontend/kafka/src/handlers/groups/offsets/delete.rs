@@ -35,7 +35,7 @@ pub(crate) async fn delete(
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let found = async {
-        let group = check_group(server, caller, Operation::Delete, &request.group_id).await?;
+        let group = check_group(caller, Operation::Delete, &request.group_id)?;
         let described = description(server, &group).await?.ok_or(KafkaError::GroupIdNotFound)?;
         let subscribed = Subscribed::of(described)?;
         let topics: Vec<_> = request
@@ -68,7 +68,7 @@ pub(crate) async fn delete(
     let (command, requested) = (without_member(caller, group), requested.collect::<Vec<_>>());
     let mut topics =
         commit_all(server, caller, client, &command, &requested, |name| subscribed.contains(name)).await;
-    // A member has subscribed in the meantime, or the feature level is too low for groups with classic members.
+    // A member has subscribed in the meantime.
     for error in [KafkaError::UnknownMemberId, KafkaError::StaleMemberEpoch] {
         replace_errors(&mut topics, error, KafkaError::GroupSubscribedToTopic);
     }

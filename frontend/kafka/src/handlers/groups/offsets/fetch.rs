@@ -153,7 +153,7 @@ async fn committed(
     wanted: &Wanted,
     size: &mut ResponseSize,
 ) -> Result<Committed, KafkaError> {
-    let Some(group) = possible_group(server, caller, Operation::Describe, group).await? else {
+    let Some(group) = possible_group(caller, Operation::Describe, group)? else {
         return Ok(Committed::new());
     };
     let failed = |problem: Problem| failure(server, "OffsetFetch", &problem);
@@ -163,7 +163,7 @@ async fn committed(
     let mut committed = Committed::new();
     let mut more = true;
     while more && !size.is_full() {
-        let page = server.services.client.group_offsets(query.clone()).await.map_err(failed)?;
+        let page = server.services.client.query(query.clone()).await.map_err(failed)?;
         let pending = page.pending.unwrap_or_default();
         (more, query.after) = (page.more, page.offsets.last().map(|row| row.on));
         for row in page.offsets {

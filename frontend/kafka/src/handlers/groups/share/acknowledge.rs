@@ -56,8 +56,7 @@ async fn answer(
     session: &ShareSession,
     request: &ShareAcknowledgeRequest,
 ) -> Result<ShareAcknowledgeResponse, Refusal> {
-    let member =
-        Member::check(server, caller, request.group_id.as_deref(), request.member_id.as_deref()).await?;
+    let member = Member::check(caller, request.group_id.as_deref(), request.member_id.as_deref())?;
     let epoch = request.share_session_epoch;
     if epoch == OPEN_SESSION || epoch < CLOSE_SESSION {
         return Err(KafkaError::InvalidShareSessionEpoch.into());

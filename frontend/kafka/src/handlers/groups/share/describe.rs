@@ -53,7 +53,7 @@ async fn find(
     group_id: &str,
     size: ResponseSize,
 ) -> Result<QueueDescription, Refusal> {
-    let queue = match possible_group(server, caller, Operation::Describe, group_id).await? {
+    let queue = match possible_group(caller, Operation::Describe, group_id)? {
         Some(_) if size.is_full() => return Err(NO_ROOM.into()),
         Some(name) => queues::find(server, &name, true).await?,
         None => None,

@@ -108,8 +108,7 @@ async fn enter_session(
     session: &ShareSession,
     request: &ShareFetchRequest,
 ) -> Result<(Member, Vec<PartitionKey>), Refusal> {
-    let member =
-        Member::check(server, caller, request.group_id.as_deref(), request.member_id.as_deref()).await?;
+    let member = Member::check(caller, request.group_id.as_deref(), request.member_id.as_deref())?;
     let sizes = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
     if request.is_renew_ack && sizes != [0; 4] {
         return Err(invalid("a fetch that renews leases needs 0 as its wait time and its sizes"));

@@ -38,7 +38,7 @@ async fn answer(
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
     check_fields(&request).map_err(invalid)?;
-    let queue = check_group(server, caller, Operation::Read, &request.group_id).await?;
+    let queue = check_group(caller, Operation::Read, &request.group_id)?;
     let member = known_member(&request.member_id).map_err(|_| invalid(consumer::INVALID_MEMBER_ID))?;
     let Ok(epoch) = u32::try_from(request.member_epoch) else {
         let left = server.services.client.idempotent_command(LeaveQueue { queue, member }).await;

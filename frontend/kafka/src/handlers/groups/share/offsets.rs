@@ -38,7 +38,7 @@ pub(crate) async fn describe(
     let mut groups = Vec::new();
     repeated::remove(&mut request.groups, |group| group.group_id.clone());
     for WantedShareOffsets { group_id, topics } in request.groups {
-        let found = match possible_group(server, caller, Operation::Describe, &group_id).await {
+        let found = match possible_group(caller, Operation::Describe, &group_id) {
             Ok(Some(_)) if size.is_full() => Err(NO_ROOM.into()),
             Ok(Some(name)) => queues::find(server, &name, true).await,
             Ok(None) => Ok(None),
@@ -103,7 +103,7 @@ async fn alter_topics(
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<AlteredShareTopic>, Refusal> {
     // Kafka requires only `Read`, with which any worker could skip all jobs.
-    let queue = check_group(server, caller, Operation::Delete, &request.group_id).await?;
+    let queue = check_group(caller, Operation::Delete, &request.group_id)?;
     let count: usize = request.topics.iter().map(|(_, partitions)| partitions.len().max(1)).sum();
     if count > limits::QUEUE_REQUEST_PARTITIONS_MAX {
         let max = limits::QUEUE_REQUEST_PARTITIONS_MAX;
@@ -163,7 +163,7 @@ async fn delete_topics(
     caller: &Caller,
     mut request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<DeletedShareTopic>, Refusal> {
-    let name = check_group(server, caller, Operation::Delete, &request.group_id).await?;
+    let name = check_group(caller, Operation::Delete, &request.group_id)?;
     let Some(queue) = queues::find(server, &name, false).await? else {
         return Err(Refusal::new(KafkaError::GroupIdNotFound, &described::not_found(&request.group_id)));
     };

@@ -1,4 +1,4 @@
-//! Finds, lists and deletes the queues of share groups. A cluster below feature level 12 has none.
+//! Finds, lists and deletes the queues of share groups.
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
@@ -16,12 +16,7 @@ pub(crate) const SHARE: &str = "share";
 /// Queues per page of a listing.
 const PAGE_QUEUES: u32 = 1_000;
 
-/// Whether the cluster can have queues, as far as known.
-pub(crate) async fn are_possible(server: &KafkaServer) -> bool {
-    server.cluster().await.may_have_level(carnax_rpc::level::QUEUES)
-}
-
-/// The description of a queue, if it exists. The cluster must have the level.
+/// The description of a queue, if it exists.
 pub(super) async fn find(
     server: &KafkaServer,
     queue: &GroupName,
@@ -44,7 +39,7 @@ pub(crate) async fn list<T>(
 ) -> Result<Vec<T>, Problem> {
     let mut query = ListQueues { prefix: String::new(), after: None, limit: PAGE_QUEUES };
     let mut selected = Vec::new();
-    let mut more = are_possible(server).await;
+    let mut more = true;
     while more {
         let page = server.services.client.query(query.clone()).await?;
         selected.extend(page.queues.iter().filter_map(&select));

@@ -46,13 +46,12 @@ struct Open {
 
 impl Member {
     /// Checks the names in a request, and the permission on the group.
-    pub(super) async fn check(
-        server: &KafkaServer,
+    pub(super) fn check(
         caller: &Caller,
         group_id: Option<&str>,
         member_id: Option<&str>,
     ) -> Result<Self, Refusal> {
-        let queue = check_group(server, caller, Operation::Read, group_id.unwrap_or_default()).await?;
+        let queue = check_group(caller, Operation::Read, group_id.unwrap_or_default())?;
         let id = known_member(member_id.unwrap_or_default()).map_err(|_| invalid(INVALID_MEMBER_ID))?;
         Ok(Self { queue, id })
     }
