@@ -4,7 +4,7 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{Command, FeatureLevel, State};
+use carnax_metadata_state::{Command, State};
 use carnax_rpc::concern::{Concern, Kind};
 
 use super::Handle;
@@ -17,10 +17,9 @@ impl Handle {
 
     /// Fails if the state is below the floor. An empty state has no level.
     pub(crate) fn check_floor(&self, state: &State) -> Result<(), Problem> {
-        match self.state_concern(state) {
-            Some(concern) => Err(Problem::new(ErrorCode::Unavailable, concern.sentence(true, true))),
-            None => Ok(()),
-        }
+        let Some(concern) = self.state_concern(state) else { return Ok(()) };
+        let concern = self.isolation_concern().unwrap_or(concern);
+        Err(Problem::new(ErrorCode::Unavailable, concern.sentence(true, true)))
     }
 
     /// Decides a command while the local state has not reached the floor, which may only mean that it is not replayed yet. The
@@ -88,7 +87,7 @@ impl Handle {
 
     fn state_concern(&self, state: &State) -> Option<Concern> {
         let floor = self.raft().floor();
-        let level: FeatureLevel = state.feature_level().filter(|level| *level < floor)?;
+        let level = state.feature_level().filter(|level| *level < floor)?;
 
         let problem = format!(
             "metadata node {} has data of feature level {level}, and serves nothing until its leader has raised it to {floor}",

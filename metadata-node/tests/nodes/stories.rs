@@ -230,9 +230,7 @@ fn an_unreachable_voter_is_reported_and_without_a_quorum_no_node_leads() {
         let first = cluster.leader().await;
         cluster.kill_node(first);
         let dead = cluster.nodes[first].address.clone();
-        let reports_it = |status: &ClusterStatus| {
-            status.leader.is_some() && has_concern(status, &dead)
-        };
+        let reports_it = |status: &ClusterStatus| status.leader.is_some() && has_concern(status, &dead);
         cluster.wait("the new leader reports the unreachable voter", reports_it).await;
 
         let leaderless = |status: &ClusterStatus| has_concern(status, "no metadata leader");

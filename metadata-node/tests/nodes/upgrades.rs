@@ -30,7 +30,10 @@ fn token() -> CreateToken {
         id: token.id().clone(),
         hash: token.hash(),
         description: String::new(),
-        grants: vec![Grant { operations: [Operation::Alter].into(), topics: None, groups, cluster: false }],
+        grants: vec![
+            Grant::admin(),
+            Grant { operations: [Operation::Alter].into(), topics: None, groups, cluster: false },
+        ],
         expires: None,
         quotas: Quotas::default(),
         only_without_admin: false,

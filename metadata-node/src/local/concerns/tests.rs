@@ -100,6 +100,7 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
             &Kind::Snapshot,
             &Kind::Standby,
             &Kind::OldFrontend,
+            &Kind::Upgrade,
             &Kind::Fenced,
             &Kind::Clock,
             &Kind::ObjectStore
