@@ -47,9 +47,7 @@ pub(crate) enum Refusal {
     OtherStore(String),
     #[error("entry was not written for this table; delete it, or use another database")]
     Foreign,
-    #[error(
-        "metadata file in the format of version 0.5; wait until a worker has written a new one"
-    )]
+    #[error("metadata file in the format of version 0.5; wait until a worker has written a new one")]
     FormerFormat,
     #[error("no permission to read the topic")]
     Unreadable,

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use carnax::admin::{AlterSettingsRequest, ConfigValue};
 use carnax::PartitionIndex;
+use carnax::admin::{AlterSettingsRequest, ConfigValue};
 use carnax_acceptance::counts::Count;
 use carnax_acceptance::{binaries, traffic, wait};
-use carnax_core::id::SegmentId;
 use carnax_core::http::CommitEvent;
+use carnax_core::id::SegmentId;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::time::Timestamp;
 use carnax_lambda_runtime_emulator::{EventSource, Function, FunctionSettings};

@@ -10,9 +10,9 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
-use carnax_rpc::{TableConfig, 
-    ListTables, PlanTable, TablePage, TablePartition, TablePartitioning, TablePlan, TableVersion,
-    TopicConfig, TopicRef,
+use carnax_rpc::{
+    ListTables, PlanTable, TableConfig, TablePage, TablePartition, TablePartitioning, TablePlan,
+    TableVersion, TopicConfig, TopicRef,
 };
 use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Table};
 use futures::future::BoxFuture;

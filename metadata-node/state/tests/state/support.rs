@@ -285,6 +285,7 @@ pub(crate) fn refusal(outcome: &UnitOutcome) -> ErrorCode {
 }
 
 #[track_caller]
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 pub(crate) fn reason(problem: Problem) -> Reason {
     problem.reason().expect("the refusal has a reason")
 }

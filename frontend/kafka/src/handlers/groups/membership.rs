@@ -215,7 +215,7 @@ pub(crate) async fn sync(
     if version >= SYNC_PROTOCOL_VERSION && (protocol_type.is_none() || protocol_name.is_none()) {
         return failed(KafkaError::InconsistentGroupProtocol);
     }
-    let Member { group, member, generation, instance } = match Member::parse(caller, request.member) {
+    let Member { group, member, generation, instance } = match Member::parse(caller, &request.member) {
         Ok(member) => member,
         Err(error) => return failed(error),
     };
@@ -250,7 +250,7 @@ pub(crate) async fn heartbeat(
     caller: &Caller,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let Member { group, member, generation, instance } = match Member::parse(caller, request.member) {
+    let Member { group, member, generation, instance } = match Member::parse(caller, &request.member) {
         Ok(member) => member,
         Err(error) => return HeartbeatResponse { error },
     };
@@ -338,7 +338,7 @@ struct Member {
 }
 
 impl Member {
-    fn parse(caller: &Caller, member: GroupMember) -> Result<Self, KafkaError> {
+    fn parse(caller: &Caller, member: &GroupMember) -> Result<Self, KafkaError> {
         Ok(Self {
             group: check_group(caller, Operation::Read, &member.group_id)?,
             member: known_member(&member.member_id)?,
