@@ -29,6 +29,13 @@ pub(crate) async fn check(commit: &str) -> Result<()> {
     let exchanges = std::fs::read_to_string(release.join("answers.ndjson"))?;
     let mut exchanges: Vec<Exchange> =
         exchanges.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    // The default of this setting depends on the level.
+    for settings in
+        exchanges.iter_mut().filter_map(|exchange| exchange.answer.get_mut("settings")?.as_object_mut())
+    {
+        settings.remove("inline.bytes");
+    }
+
     let written = exchanges.iter().filter_map(|exchange| last_append_time(&exchange.answer)).max();
     let written = Timestamp::from_millis(written.context("no append in the exchanges")?);
 
@@ -43,8 +50,6 @@ pub(crate) async fn check(commit: &str) -> Result<()> {
     compare(&client, &exchanges).await?;
 
     upgrade(&client).await?;
-    // Defaults depend on the level.
-    exchanges.retain(|exchange| exchange.path != "/v1/cluster/settings");
     compare(&client, &exchanges).await.context("after the upgrade")
 }
 

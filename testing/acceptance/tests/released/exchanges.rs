@@ -13,8 +13,10 @@ use crate::servers::Client;
 /// Fields that depend on the time, on merges, or on recent calls.
 const VOLATILE: &[&str] =
     &["bytes", "last_used", "oldest_age_ms", "open_ms", "status", "this_month", "last_month"];
+/// Early versions counted the offsets that a restore had skipped. The committed offset and the end are compared instead.
+const LAG: &[&str] = &["lag"];
 /// Fields that change when a transaction is aborted, or offsets are skipped.
-const ENDS: &[&str] = &["high_watermark", "end_offset", "lag"];
+const ENDS: &[&str] = &["high_watermark", "end_offset"];
 /// Fields of a queue that also change when leases end. The jobs themselves are checked by receiving them.
 const PROGRESS: &[&str] = &["backlog", "leased", "waiting", "partitions", "totals"];
 
@@ -48,7 +50,7 @@ pub(crate) async fn check(client: &Client, exchanges: &[Exchange], opening: Open
     for exchange in exchanges {
         let Some(changed) = exchange.kind.changed_fields(opening) else { continue };
         let mut expected = exchange.answer.clone();
-        remove_fields(&mut expected, &[VOLATILE, changed].concat());
+        remove_fields(&mut expected, &[VOLATILE, LAG, changed].concat());
 
         let actual = client.send(&exchange.call()?).await.with_context(|| exchange.path.clone())?;
         ensure!(contains(&actual, &expected), "{}\nexpected: {expected}\nactual: {actual}", exchange.path);

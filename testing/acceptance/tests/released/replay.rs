@@ -2,8 +2,11 @@
 //!
 //! The release has shown its state in two ways: by its snapshots, and from version 0.2 on by the checksums of
 //! `GET /v1/cluster?checksums=true`. Such a checksum is the CRC32C of a snapshot, which omits fields that later levels have added.
+//!
+//! The release was killed before it could report the end of its log. That checksum is in `checksum.txt`; for a new sample, copy it
+//! from the failure of this test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -14,7 +17,9 @@ use carnax_metadata_state::snapshot::{self, Limits};
 use carnax_metadata_state::{Entry, State};
 use serde::Deserialize;
 
-use crate::sample::Sample;
+use crate::sample::{Sample, release_folder};
+
+type Checksums = BTreeMap<LogIndex, String>;
 
 /// The checksum of the release's state after a log entry.
 #[derive(Debug, Deserialize)]
@@ -34,50 +39,56 @@ struct History {
 pub(crate) fn check(commit: &str) -> Result<()> {
     let sample = Sample::unpack(commit)?;
     let histories = read_histories(&sample)?;
-    let mut replayed = BTreeMap::new();
 
+    let mut expected = Checksums::new();
+    for Checksum { applied, checksum } in &sample.expected.checksums {
+        expected.insert(*applied, checksum.clone());
+    }
+    for history in histories.values() {
+        for (last, state) in history.snapshots.iter().filter(|(last, _)| history.entries.contains_key(last)) {
+            expected.insert(*last, checksum(state)?);
+        }
+    }
+    let end = histories.values().flat_map(|history| history.entries.keys()).max().context("no archive")?;
+    let recorded = std::fs::read_to_string(release_folder(commit).join("checksum.txt")).unwrap_or_default();
+    expected.entry(*end).or_insert_with(|| recorded.trim().to_owned());
+
+    let mut compared = BTreeSet::new();
     for history in histories.values() {
         // The first cluster starts without a state, and a restored one with a snapshot.
-        let first = *history.entries.keys().next().context("no archive")?;
-        if first <= LogIndex(1) {
-            replayed.extend(history.replay(LogIndex(0), State::default())?);
+        if history.entries.contains_key(&LogIndex(1)) {
+            compared.extend(history.replay(LogIndex(0), State::default(), &expected)?);
         }
-
         for (last, state) in &history.snapshots {
-            if *last >= first {
-                let actual = replayed.get(last).with_context(|| format!("no log up to snapshot {last}"))?;
-                ensure!(
-                    *actual == checksum(state)?,
-                    "the state after entry {last} differs from its snapshot"
-                );
-            }
-            for (index, actual) in history.replay(*last, state.clone())? {
-                let expected = replayed.entry(index).or_insert_with(|| actual.clone());
-                ensure!(actual == *expected, "the state after entry {index} depends on snapshot {last}");
-            }
+            let replayed = history.replay(*last, state.clone(), &expected);
+            compared.extend(replayed.with_context(|| format!("from the snapshot of entry {last}"))?);
         }
     }
-
-    for Checksum { applied, checksum: expected } in &sample.expected.checksums {
-        let actual = replayed.get(applied).with_context(|| format!("no log up to entry {applied}"))?;
-        ensure!(actual == expected, "checksum after entry {applied}: expected {expected}, actual {actual}");
-    }
+    ensure!(compared.iter().eq(expected.keys()), "the log reaches only {compared:?} of {expected:?}");
     Ok(())
 }
 
 impl History {
-    /// Applies all entries after `last`, and returns the checksum after each.
-    fn replay(&self, mut last: LogIndex, mut state: State) -> Result<BTreeMap<LogIndex, String>> {
-        let mut checksums = BTreeMap::new();
+    /// Applies all entries after `last`. Returns those after which the state was compared.
+    fn replay(&self, mut last: LogIndex, mut state: State, checksums: &Checksums) -> Result<Vec<LogIndex>> {
+        let mut compared = Vec::new();
         for (index, bytes) in self.entries.range(LogIndex(last.0 + 1)..) {
             ensure!(index.0 == last.0 + 1, "the archive has a gap after entry {last}");
-            if !bytes.is_empty() {
-                state.apply(*index, &Entry::decode(bytes)?);
-            }
-            checksums.insert(*index, checksum(&state)?);
             last = *index;
+            if !bytes.is_empty() {
+                state.apply(last, &Entry::decode(bytes)?);
+            }
+
+            if let Some(expected) = checksums.get(index) {
+                let actual = checksum(&state)?;
+                ensure!(
+                    actual == *expected,
+                    "checksum after entry {last}: expected {expected:?}, actual {actual:?}"
+                );
+                compared.push(last);
+            }
         }
-        Ok(checksums)
+        Ok(compared)
     }
 }
 
@@ -94,6 +105,16 @@ fn read_histories(sample: &Sample) -> Result<BTreeMap<Incarnation, History>> {
             histories.entry(key.incarnation).or_default().snapshots.insert(key.last, state);
         }
     }
+
+    // Versions up to 0.3 leave the first entry of a new leader, which is empty, out of the archive if a snapshot ends with it.
+    for History { entries, snapshots } in histories.values_mut() {
+        for last in snapshots.keys() {
+            if entries.contains_key(&LogIndex(last.0 - 1)) {
+                entries.entry(*last).or_default();
+            }
+        }
+    }
+
     ensure!(histories.values().any(|history| !history.snapshots.is_empty()), "no snapshot");
     Ok(histories)
 }
