@@ -79,6 +79,7 @@ pub(crate) const ASSETS: &[Asset] = assets! {
         "values/export.js" SCRIPT;
         "values/filter.js" SCRIPT;
         "values/grammar.js" SCRIPT;
+        "values/instant.js" SCRIPT;
         "values/json.js" SCRIPT;
         "values/order.js" SCRIPT;
         "values/text.js" SCRIPT;

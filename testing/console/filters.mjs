@@ -136,6 +136,28 @@ test("numbers are exact, and text stays text", () => {
   for (const text of failing) assert(!new Filter(text).matches(record), text);
 });
 
+test("times are compared as instants", () => {
+  const record = stored(`{"at":"2013-01-23T10:00:00Z","local":"2013-01-23 10:00:00.000001","day":"2013-01-23","us":"01/23/2013"}`);
+  const holding = ["at=2013-01-23T15:00:00+05:00", "at>2013-01-23T10:30+0100", "at<'2013-01-23 10:01'", "at>2013-01-23", "at>2013-01", "at~2013-01-23"];
+  for (const text of [...holding, "local>2013-01-23T10:00:00Z", "day=2013-01-23", "us=01/23/2013"]) assert(new Filter(text).matches(record), text);
+  for (const text of ["at>2013-01-23T06:00:00-05:00", "at>='2013-01-23 11:00'"]) assert(!new Filter(text).matches(record), text);
+});
+
+test("a word that looks like another type is refused, unless it is in quotes", () => {
+  for (const word of ["NULL", "True", "2013-1-2", "2013/01/02", "01/23/2013", "2013-13-01"]) {
+    assert.throws(() => new Filter(`a>=${word}`), /at character 4: write /, word);
+    assert(new Filter(`a>='${word}'`).matches(stored(`{"a":"${word}"}`)), word);
+  }
+});
+
+test("an equality with another type is remarked", () => {
+  for (const text of ["n=60m", "n!=other", "ok=yes", "tags=red", "tags!=red"]) {
+    const filter = new Filter(text);
+    assert.equal(filter.matches(stored(`{"n":60,"ok":true,"tags":["red"]}`)), text.includes("!="), text);
+    assert.match(filter.remarks().join(), /^No record has text in the field /, text);
+  }
+});
+
 test("a filter says what it could not compare", () => {
   const filter = new Filter("orign=JFK, dep_delay>60min, origin>5, header:source=web, dest=IAH");
   for (const line of [lines[0], `{"a":"${"x".repeat(2_000_000)}"}`]) filter.matches(stored(line));

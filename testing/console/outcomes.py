@@ -30,17 +30,23 @@ WATCH_PAUSES = """
     window.pauses = [];
     window.setTimeout = (task, millis, ...rest) => (rest.length > 0 ? start(task, millis, ...rest) : (pauses.push(millis), start(task, 20)));
 """
+OPEN_QUESTION = """
+    [...document.querySelectorAll("main button")].find((it) => it.textContent === "Delete the topic").click();
+    return document.querySelector("dialog form > button").disabled;
+"""
 
 
 def run(server: Server, page: Page) -> None:
     create_twice(server, page)
     delete_and_undo(server, page)
+    follow_a_topic_that_comes_back(server, page)
     undelete_under_another_name(server, page)
     search_flights(server, page)
     pause_with_double_click(page)
     keep_rows_in_place(Queue(server, "mail"), page)
     reset_while_records_arrive(server, page)
     preview_waiting_records(server, page)
+    spare_the_successor_of_a_table(server, page)
     register_schema(page)
     repeat_changes_of_access(server, page)
     create_administrator(server, page)
@@ -77,7 +83,8 @@ def create_twice(server: Server, page: Page) -> None:
 
 def delete_topic(page: Page, period: str) -> None:
     page.open("topics/orders")
-    page.press_on("Delete the topic")
+    page.find("Delete the topic", "button")
+    assert page.run(OPEN_QUESTION), "the deletion can be confirmed before its consequences are shown"
     page.expect("#undelete-period", period)
     page.expect_part(".removal", "This removes")
     look(page, "delete topic")
@@ -97,6 +104,14 @@ def delete_and_undo(server: Server, page: Page) -> None:
     page.expect("dl > :first-child dd", "1")
 
 
+def follow_a_topic_that_comes_back(server: Server, page: Page) -> None:
+    topic_id = server.call("GET", "/v1/topics/orders")["topic_id"]
+    server.call("DELETE", "/v1/topics/orders")
+    page.expect_part(".problem", "does not exist")
+    server.call("POST", f"/v1/deleted-topics/orders/{topic_id}/undelete", {})
+    page.expect(".problem")
+
+
 def undelete_under_another_name(server: Server, page: Page) -> None:
     delete_topic(page, "You can undelete it for 1 h 30 min.")
     page.expect_part(".success", "was deleted")
@@ -105,6 +120,7 @@ def undelete_under_another_name(server: Server, page: Page) -> None:
     page.expect("dialog .notice", "Another topic has this name now.")
     look(page, "name taken")
     page.press_on("Close")
+    page.expect(".outcome button:focus", "Undo")
 
     page.press_on("Deleted topics")
     (deleted,) = server.call("GET", "/v1/deleted-topics")["topics"]
@@ -182,13 +198,18 @@ def pause_with_double_click(page: Page) -> None:
 def keep_rows_in_place(queue: Queue, page: Page) -> None:
     ids = queue.append("a", "b", "c")
     queue.kill(3)
+    # The redriven job then causes a warning.
+    queue.server.call("POST", f"{queue.path}/pause", {})
     page.open(f"queues/{queue.name}/messages?state=dead")
     page.expect_column("Key", "a", "b", "c")
     page.expect_part(".age", "As of ")
+    page.click(f"Select {ids[1]}")
     before = page.run(PLACES, ".jobs tbody tr")
     page.press_on(f"Redrive {ids[2]}")
     page.expect(".success", "1 job was sent back.")
+    page.expect(".warning:not(.unused)", "1 job is waiting, but the queue is paused.")
     assert page.run(PLACES, ".jobs tbody tr") == before[:2]
+    assert len(page.texts(".jobs tbody :checked")) == 1
     look(page, "redriven")
 
     queue.server.call("POST", f"{queue.path}/discard", {"ids": ids[:1]})
@@ -260,6 +281,7 @@ def preview_waiting_records(server: Server, page: Page) -> None:
     page.fill({"table.mode": "raw"})
     page.click("Save")
     page.expect("dialog[open]:last-of-type h2", "Change the mode of the table?")
+    page.expect("dialog .subject", "payments: table.mode from columns to raw")
     assert server.call("GET", "/v1/tables/payments")["mode"] == "columns"
 
     server.call("PATCH", "/v1/topics/payments", {"config": {"table.mode": "off"}})
@@ -267,6 +289,23 @@ def preview_waiting_records(server: Server, page: Page) -> None:
     page.open("tables/payments")
     page.click("Preview rows")
     page.expect("#rows .notice", "1 record is not in the table yet, for queries too, because the table is paused.")
+
+    page.open("topics/payments")
+    page.click("Edit the configuration")
+    page.fill({"table.mode": "raw"})
+    page.click("Save")
+    page.expect_part("dialog[open]:last-of-type form", "The table is paused. Check that raw was its mode before.")
+
+
+def spare_the_successor_of_a_table(server: Server, page: Page) -> None:
+    page.open("tables/payments")
+    page.click("Drop the table")
+    page.expect_part(".removal", "This removes")
+    server.call("DELETE", "/v1/topics/payments")
+    server.call("PUT", "/v1/topics/payments", {"config": {"table.mode": "raw"}})
+    page.click("Drop the table")
+    page.expect_part("dialog .problem", "another table has the name payments now")
+    assert server.call("GET", "/v1/tables/payments")["mode"] == "raw"
 
 
 def register_schema(page: Page) -> None:
@@ -298,6 +337,10 @@ def repeat_changes_of_access(server: Server, page: Page) -> None:
     page.expect(".outcome :is(p, li)", "Added 0 ACLs for User:ann.", "Already exists: allow User:ann read on topic flights")
     page.press_on("Delete allow User:ann read on topic flights")
     page.press_on("Delete the ACL")
+    page.find("Undo", "button")
+    with page.disconnected():
+        page.press_on("Undo")
+        page.expect_part(".outcome .problem", "unreachable")
     page.press_on("Undo")
     page.expect(".success", "Added 1 ACL for User:ann.")
     assert server.call("GET", "/v1/acls")["acls"] == [read]
@@ -331,6 +374,8 @@ def create_administrator(server: Server, page: Page) -> None:
     page.press(ENTER)
     page.press_on("Create the token")
     page.expect_part("dialog .notice", "expires in 90 days")
+    # An impatient user's Enter must not close the dialog.
+    page.expect_part(".secret:focus", "carnax_")
     page.press_on("Close")
     page.expect_part("main .notice", "The last administrator's token expires at ")
     assert [token["grants"] for token in server.call("GET", "/v1/tokens")["tokens"]] == [[{"operations": ["admin"]}]] * 2

@@ -29,7 +29,7 @@ FIND = """
     const text = (it) => (it.querySelector(".badge") ? it.firstChild : it).textContent;
     const label = (it) => (it.getAttribute("aria-label") ?? it.labels?.[0]?.textContent ?? text(it)).trim();
     const controls = ([...document.querySelectorAll("dialog[open]")].at(-1) ?? document).querySelectorAll(arguments[1]);
-    return [...controls].findLast((it) => it.checkVisibility() && label(it) === arguments[0] && !it.closest("[aria-busy]"));
+    return [...controls].findLast((it) => it.checkVisibility() && label(it) === arguments[0] && !it.closest("[aria-busy], button:disabled"));
 """
 # A link or a search changes the address at once, but the page only in a later task.
 # A response can move the control away from the pointer. Such a click must not reach another one.

@@ -35,6 +35,8 @@ let ids = 0;
 
 /** Pause after a failed refresh. It does not grow, so that a page recovers soon after its server. */
 const RETRY_INTERVAL = 3_000;
+/** A page says how old it is when its refresh takes this long. */
+const SLOW_REFRESH = 10_000;
 
 /** A form field with its label and an optional hint. */
 export function field(label, input, hint) {
@@ -193,15 +195,22 @@ export function pause(millis, signal) {
 }
 
 /**
- * Runs a task now and then periodically until the page is left. It pauses while the page is hidden, and ends after a failure that is
- * not retryable.
+ * Runs a task now and then periodically until the page is left. It pauses while the page is hidden, and ends after a refusal. What
+ * is missing can come back, as a deleted topic does.
  */
 export async function repeat(millis, signal, task, failed) {
   let hasFailed = false;
+  let hasLoaded = false;
+  const reportDelay = () => {
+    hasFailed = true;
+    if (!signal.aborted) failed(new Error(`the refresh has taken more than ${SLOW_REFRESH / 1_000} s`));
+  };
   while (!signal.aborted) {
     try {
       if (!document.hidden) {
-        await task();
+        const timer = hasLoaded ? setTimeout(reportDelay, SLOW_REFRESH) : undefined;
+        await task().finally(() => clearTimeout(timer));
+        hasLoaded = true;
         if (hasFailed) failed(null);
         hasFailed = false;
       }
@@ -209,7 +218,7 @@ export async function repeat(millis, signal, task, failed) {
       if (signal.aborted) return;
       hasFailed = true;
       failed(error);
-      if (error.status >= 400 && error.status < 500 && !error.retryable) return;
+      if (error.status >= 400 && error.status < 500 && error.status !== 404 && !error.retryable) return;
     }
     try {
       await pause(hasFailed ? RETRY_INTERVAL : millis, signal);

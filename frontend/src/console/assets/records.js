@@ -131,6 +131,8 @@ class Form {
   select(from) {
     this.from.value = from;
     this.#updateFields();
+    // The button that asks for this is about to be replaced.
+    this.element.querySelector("button").focus({ preventScroll: true });
     this.element.requestSubmit();
   }
 

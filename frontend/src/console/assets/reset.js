@@ -87,7 +87,7 @@ function confirmation(offsets, apply) {
   const table = new Table("New offsets", [
     { title: "Topic", head: true, cell: (row) => row.topic },
     { title: "Partition", number: true, cell: (row) => String(row.partition) },
-    { title: "Offset", number: true, kind: "minor", cell: (row) => (row.from === null ? "none" : count(row.from)) },
+    { title: "Offset", number: true, cell: (row) => (row.from === null ? "none" : count(row.from)) },
     { title: "New offset", number: true, cell: (row) => count(row.to) },
   ], (row) => `${row.topic} ${row.partition}`, "The group has no offsets to reset.");
   table.update(offsets);

@@ -20,6 +20,9 @@ export async function search(view, criteria, signal) {
   bar.replaceChildren(status);
   const cursor = await Cursor.find(view.name, criteria, signal);
 
+  const isBlocked = cursor.bounds.some((bound) => bound.end_offset > bound.high_watermark);
+  const withheld = isBlocked ? "The search ends at an open transaction: later records of its partitions cannot be read yet." : "";
+
   const results = new Results(list);
   view.exported = results.kept;
   let state = "Searching…";
@@ -28,7 +31,7 @@ export async function search(view, criteria, signal) {
     progress.value = cursor.progress();
     const found = `${counted(results.found, "match", "matches")} in ${counted(results.read, "record", "records")}`;
     status.textContent = `${state} ${found}, ${Math.floor(cursor.progress() * 100)} % searched.${results.extent}`;
-    view.remarks.textContent = criteria.remarks();
+    view.remarks.textContent = `${criteria.remarks()} ${withheld}`.trim();
     previous.hidden = next.hidden = results.kept.length <= ROWS_MAX;
     previous.ariaDisabled = String(!results.canTurn(-1));
     next.ariaDisabled = String(!results.canTurn(1));

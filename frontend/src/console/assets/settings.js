@@ -21,6 +21,15 @@ export function topicActions(shown, signal) {
   );
 }
 
+/** Null unless an existing table may get another mode. A paused one does not show its former mode. */
+async function modeWarning({ name, config }, mode) {
+  if (!mode || mode === "off") return null;
+  if ((config["table.mode"] ?? "off") !== "off") return MODE_CHANGE;
+
+  const { tables: [first] } = await get(["tables"], { prefix: name, limit: 1 });
+  return first?.topic === name ? `The table is paused. Check that ${mode} was its mode before. Otherwise: ${MODE_CHANGE}` : null;
+}
+
 function edit(topic) {
   const partitions = h("input", { type: "number", min: String(topic.partitions), max: "10000", required: true, value: String(topic.partitions) });
   const inputs = Object.entries(topic.config).map(([key, stored]) => {
@@ -40,24 +49,25 @@ function edit(topic) {
     const edited = inputs.filter(([, value, input]) => input.value.trim() !== value);
     const body = { config: Object.fromEntries(edited.map(([key, , input]) => [key, input.value.trim() || null])) };
     if (Number(partitions.value) !== topic.partitions) body.partitions = Number(partitions.value);
-    const names = [...(body.partitions ? ["partitions"] : []), ...Object.keys(body.config)];
-    if (names.length === 0) return { text: "Nothing was changed.", isUnexpected: true };
+    const changes = edited.map(([key, value, input]) => `${key} from ${value || "empty"} to ${input.value.trim() || "the default"}`);
+    if (body.partitions) changes.unshift(`partitions from ${topic.partitions} to ${body.partitions}`);
+    if (changes.length === 0) return { text: "Nothing was changed.", isUnexpected: true };
 
     const request = { method: "PATCH", parts: ["topics", topic.name], body, headers: { "carnax-topic-id": topic.topic_id } };
     const save = async (send) => {
       await send(request.method, path(request.parts), request);
       shown.close();
-      return { text: `The configuration was saved: ${names.join(", ")}.` };
+      return { text: `The configuration was saved: ${changes.join(", ")}.` };
     };
     const counting = dryRun(request);
     // The request itself reports an invalid value. After another failure, the user decides without counts.
     const isHarmless = await counting.then(({ removes }) => Object.values(removes).every((number) => number === 0), (error) => error.code === "invalid_value");
-    const changesMode = [topic.config["table.mode"], body.config["table.mode"]].every((mode) => mode && mode !== "off");
+    const warning = await modeWarning(topic, body.config["table.mode"]);
     // Closing the dialog withdraws the change.
     if (!shown.open) return;
-    if (isHarmless && !changesMode) return save(send);
+    if (isHarmless && !warning) return save(send);
 
-    const content = [changesMode ? h("p", null, MODE_CHANGE) : null, isHarmless ? null : removal(counting)];
+    const content = [h("p", { class: "subject" }, `${topic.name}: ${changes.join(", ")}`), warning ? h("p", null, warning) : null, isHarmless ? null : removal(counting)];
     if (isHarmless) ask({ title: "Change the mode of the table?", content, button: "Change the mode", run: save });
     else ask({ title: "Save a change that can remove data?", content, button: "Save and remove", run: save });
   });

@@ -143,7 +143,7 @@ function remove(acl) {
     run: async (send) => {
       if (!(await existing(acl.principal))(acl)) return { text: "The ACL was already deleted.", isUnexpected: true };
       await send("POST", path(["acls"], null), { body: { remove: [acl] } });
-      return { text: "The ACL was deleted.", more: [actionButton("Undo", (send) => add(send, [acl]))] };
+      return { text: `The ACL was deleted: ${aclText(acl)}`, more: [actionButton("Undo", (send) => add(send, [acl]))] };
     },
   });
 }

@@ -158,6 +158,9 @@ function remove(name) {
     ],
     button: "Delete the user",
     run: async (send) => {
+      const isStored = (await allUsers(undefined)).some((user) => user.name === name && (hasPassword(user) || hasQuotas(user)));
+      if (!isStored) return { text: `The user ${name} was already deleted.`, isUnexpected: true };
+
       await send("DELETE", path(["users", name], null));
       return { text: `The password and the quotas of ${name} were deleted.` };
     },

@@ -5,7 +5,7 @@
 import { Problem, change } from "../api.js";
 import { dialog, failure, h } from "../dom.js";
 import { reloadPage } from "../views/refresh.js";
-import { clearResult, resultElement, showResult } from "./result.js";
+import { clearResultOfOthers, resultElement, showResult } from "./result.js";
 
 /**
  * @typedef {object} Sequel
@@ -41,10 +41,16 @@ export function onSubmit(form, run) {
 
 /**
  * Runs an action when the user confirms it. After a failure, the dialog stays open and shows it.
+ * It cannot be confirmed while a part of it is marked with `data-pending`.
  * @param {{ title: string, content: (Node | null)[], button: string, isHarmless?: boolean, run: Run }} question
  */
 export function ask({ title, content, button, isHarmless, run }) {
-  const form = h("form", { autocomplete: "off" }, content, h("button", { class: isHarmless ? "main" : "danger" }, button));
+  const confirmation = h("button", { class: isHarmless ? "main" : "danger" }, button);
+  const form = h("form", { autocomplete: "off" }, content, confirmation);
+  const update = () => confirmation.toggleAttribute("disabled", form.querySelector("[data-pending]") !== null);
+  new MutationObserver(update).observe(form, { subtree: true, childList: true, attributeFilter: ["data-pending"] });
+  update();
+
   onSubmit(form, run);
   dialog(title, form);
   form.querySelector("input")?.focus();
@@ -60,7 +66,8 @@ async function perform(control, button, run) {
   if (control.ariaBusy) return;
   // The attribute `disabled` would take the focus away.
   control.ariaBusy = button.ariaDisabled = "true";
-  clearResult();
+  const unlock = lockFields(control);
+  clearResultOfOthers(control);
 
   const page = document.querySelector("h1");
   let isUncertain = false;
@@ -85,7 +92,19 @@ async function perform(control, button, run) {
     showResult(message, control);
   } finally {
     control.ariaBusy = button.ariaDisabled = null;
+    unlock();
   }
+}
+
+/**
+ * A correction during the request would look as if it had been sent.
+ * @param {HTMLElement} control
+ * @returns {() => void} the function that allows edits again
+ */
+function lockFields(control) {
+  const fields = [...control.querySelectorAll("input, textarea")].map((it) => /** @type {HTMLInputElement} */ (it)).filter((it) => !it.readOnly);
+  for (const input of fields) input.readOnly = true;
+  return () => fields.forEach((input) => (input.readOnly = false));
 }
 
 /**

@@ -16,7 +16,17 @@ const NOTES_MAX = 50;
 /** @type {HTMLElement | null} */
 let shown = null;
 
-export function clearResult() {
+/**
+ * A result stays while its own button runs, so that a failed *Undo* can be repeated.
+ * @param {HTMLElement} control
+ */
+export function clearResultOfOthers(control) {
+  if (shown?.contains(control)) shown.querySelector(".problem")?.remove();
+  else clearResult();
+}
+
+function clearResult() {
+  if (shown?.contains(document.activeElement)) document.querySelector("h1")?.focus({ preventScroll: true });
   shown?.remove();
   shown = null;
 }
@@ -37,6 +47,8 @@ export function resultElement({ text, isUnexpected, notes = [], more = [] }) {
  * @param {HTMLElement} control that has started the action
  */
 export function showResult(message, control) {
+  if (message.role === "alert" && shown?.contains(control)) return control.after(message);
+
   clearResult();
   if (message.role !== "alert") announce(message.firstChild?.textContent);
 

@@ -41,7 +41,7 @@ export class QueueHead {
   #page;
   #tabs;
   #badges = new Map(STATES.map(({ state }) => [state, h("span", { class: "badge", hidden: true })]));
-  #warning = h("p", { class: "warning", hidden: true });
+  #warning = h("p", { class: "warning unused" });
 
   /**
    * @param {import("../views/refresh.js").Page} page
@@ -69,7 +69,8 @@ export class QueueHead {
     }
     const cause = queue.status === "paused" ? "the queue is paused" : "no worker has asked for jobs in the last minute";
     this.#warning.replaceChildren(flag(`${counted(this.counts.waiting, "job is", "jobs are")} waiting, but ${cause}.`));
-    this.#warning.hidden = !isStalled(queue);
+    // It keeps its place, because an action can cause it.
+    this.#warning.classList.toggle("unused", !isStalled(queue));
   }
 
   /** @returns {Promise<void>} */

@@ -33,7 +33,9 @@ export class JobTable {
     this.#signal = signal;
     this.#changed = (/** @type {Job[]} */ jobs) => {
       changed?.(jobs);
-      this.#select(false);
+      const keys = new Set(jobs.map(keyOf));
+      for (const box of this.#table.body.querySelectorAll("input")) box.checked &&= !keys.has(box.value);
+      this.#showSelection();
     };
     this.#buttons = new Map(ACTIONS.map((action) => [action, jobButton(action, () => this.#selected(), this.#changed)]));
     /** @type {import("./columns.js").Columns} */

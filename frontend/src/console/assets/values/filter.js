@@ -3,6 +3,7 @@
 import { counted } from "../format.js";
 import { textOf } from "./bytes.js";
 import { parseFilter } from "./grammar.js";
+import { instant } from "./instant.js";
 import { fieldAt, parseJson, plainText } from "./json.js";
 
 const NUMBER = /^([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
@@ -44,10 +45,9 @@ export class Filter {
     // The remarks need every condition to be tried.
     const results = this.#conditions.map((condition) => {
       const values = condition.isHeader ? headerValues(record, condition.name) : [fieldAt(json, condition.name) ?? []].flat();
-      const verdicts = values.map((value) => holds(value, condition));
-      if (verdicts.length > 0) this.#found.add(condition);
-      if (verdicts.some((verdict) => verdict !== null)) this.#compared.add(condition);
-      return verdicts.includes(true);
+      if (values.length > 0) this.#found.add(condition);
+      if (values.some((value) => isComparable(value, condition))) this.#compared.add(condition);
+      return values.some((value) => holds(value, condition));
     });
     return !results.includes(false);
   }
@@ -80,27 +80,53 @@ function headerValues({ headers }, name) {
 }
 
 /**
+ * Whether a value has the type that the condition expects. A number and a word, for example, are only unequal.
  * @param {Json} value
  * @param {Condition} condition
- * @returns {boolean | null} null if the types cannot be compared, such as a number and a word
+ * @returns {boolean}
  */
-function holds(value, { operator, wanted, isQuoted }) {
+function isComparable(value, { operator, wanted, isQuoted }) {
   const actual = plainText(value);
-  const isNull = value.kind === "literal" && actual === "null";
-  if (operator === "~") return isNull ? null : actual.includes(wanted);
+  if (operator === "~") return value.kind !== "literal" || actual !== "null";
 
-  // Quotes ask for text, unless the field is a number.
-  const wantsNumber = NUMBER.test(wanted) && (!isQuoted || value.kind === "number");
-  const areNumbers = wantsNumber && NUMBER.test(actual);
-  if (operator === "=" || operator === "!=") {
-    const isCode = value.kind === "string" && (CODE.test(actual) || CODE.test(wanted));
-    const isEqual = areNumbers && !isCode ? compareNumbers(actual, wanted) === 0 : actual === wanted && !(isNull && isQuoted);
-    return isEqual === (operator === "=");
-  }
+  const isEquality = operator === "=" || operator === "!=";
+  if (isEquality && wanted === "null" && !isQuoted) return true;
+  if (value.kind === "number") return NUMBER.test(wanted);
+  if (value.kind === "string") return isEquality || isQuoted || !NUMBER.test(wanted) || NUMBER.test(actual);
+  if (value.kind === "literal") return isEquality && actual !== "null" && ["true", "false"].includes(wanted);
+  return isEquality && actual[0] === wanted[0];
+}
 
-  if (!areNumbers && (wantsNumber || value.kind !== "string")) return null;
-  const order = areNumbers ? compareNumbers(actual, wanted) : compare(actual, wanted);
+/**
+ * @param {Json} value
+ * @param {Condition} condition
+ * @returns {boolean}
+ */
+function holds(value, condition) {
+  const { operator, wanted } = condition;
+  if (!isComparable(value, condition)) return operator === "!=";
+  if (operator === "~") return plainText(value).includes(wanted);
+
+  const order = compareWith(value, condition);
+  if (operator === "!=") return order !== 0;
   return order === 0 ? operator.endsWith("=") : operator.startsWith(order < 0 ? "<" : ">");
+}
+
+/**
+ * @param {Json} value
+ * @param {Condition} condition
+ * @returns {number} negative if the value is less than that of the condition
+ */
+function compareWith(value, { operator, wanted, isQuoted }) {
+  const actual = plainText(value);
+  const isCode = ["=", "!="].includes(operator) && (CODE.test(actual) || CODE.test(wanted));
+  const isNumeric = value.kind === "number" || !(isQuoted || isCode);
+  if (isNumeric && NUMBER.test(actual) && NUMBER.test(wanted)) return compareNumbers(actual, wanted);
+
+  const wantedTime = instant(wanted);
+  const actualTime = wantedTime && instant(actual);
+  if (!wantedTime || !actualTime) return compare(actual, wanted);
+  return compare(actualTime.millis, wantedTime.millis) || compareNumbers(actualTime.fraction, wantedTime.fraction);
 }
 
 /** @type {<Value>(one: Value, other: Value) => number} */

@@ -5,6 +5,8 @@
 //   operator  = "=" | "==" | "!=" | "<>" | "<" | "<=" | ">" | ">=" | "~"
 //   text      = word | quoted
 
+import { instant } from "./instant.js";
+
 const LENGTH_MAX = 1_000;
 /** The characters that an error shows on each side of the mistake. */
 const EXCERPT = 16;
@@ -14,6 +16,8 @@ const HEADER = /header:/y;
 const SEPARATOR = /,|&&|and(?![^\s"'])/iy;
 /** Reads all its characters, so that `=>` is one unknown operator. */
 const SIGNS = /[=!<>~]+/y;
+const LITERAL = /^(null|true|false)$/i;
+const DATE = /^(\d{4}([/.-])\d\d?\2\d\d?|\d\d?([/.-])\d\d?\3\d{4})/;
 const OPERATORS = new Map(Object.entries({ "=": "=", "==": "=", "!=": "!=", "<>": "!=", "<": "<", "<=": "<=", ">": ">", ">=": ">=", "~": "~" }));
 
 /** @typedef {{ isHeader: boolean, name: string, operator: string, wanted: string, isQuoted: boolean }} Condition */
@@ -34,6 +38,17 @@ export function parseFilter(text) {
     conditions.push(parser.condition());
   }
   return conditions;
+}
+
+/**
+ * @param {string} operator
+ * @param {string} word
+ * @returns {string | null} advice for a word that looks like another type, but would be compared as text
+ */
+function ambiguity(operator, word) {
+  if (operator !== "~" && LITERAL.test(word) && word !== word.toLowerCase()) return `write ${word.toLowerCase()} in lower case`;
+  if (/[<>]/.test(operator) && DATE.test(word) && !instant(word)) return "write a time as 2013-01-31 or 2013-01-31T09:30:00Z";
+  return null;
 }
 
 class Parser {
@@ -68,9 +83,12 @@ class Parser {
     const operator = OPERATORS.get(this.#take(SIGNS) ?? "");
     if (!operator) throw this.#error("expected one of = != < <= > >= and ~ (contains)", start);
 
+    const valueStart = this.#at;
     const quoted = this.#quoted();
     const wanted = quoted ?? this.#take(WORD);
     if (wanted === null) throw this.#error("expected a number, a word, or a text in straight quotes");
+    const doubt = quoted === null ? ambiguity(operator, wanted) : null;
+    if (doubt) throw this.#error(`${doubt}, or use quotes to compare it as text`, valueStart);
     return { isHeader, name, operator, wanted, isQuoted: quoted !== null };
   }
 

@@ -49,7 +49,7 @@ export function askToDelete(topic, signal) {
   const { name, topic_id } = topic;
   const request = { method: "DELETE", parts: ["topics", name], headers: { "carnax-topic-id": topic_id } };
   const input = textInput(LIMITS.name, { required: true });
-  const period = h("p", { id: "undelete-period" }, "Reading how long it can be undeleted…");
+  const period = h("p", { id: "undelete-period" }, h("span", { "data-pending": true }, "Reading how long it can be undeleted…"));
   undeletePeriod(signal).then((text) => (period.textContent = text));
 
   ask({

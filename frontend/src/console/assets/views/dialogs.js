@@ -25,5 +25,7 @@ export function showSecret(noun, text, warning) {
   const copy = h("button", { type: "button", class: "main", click: () => copyText(text, secret) }, "Copy");
   const advice = h("p", null, `Copy the ${noun} now. It is not stored and cannot be shown again.`);
   const shown = dialog(`The new ${noun}`, h("div", null, advice, secret, warning, h("p", { class: "buttons" }, copy)));
+  // On *Close*, an Enter that was meant for the slow request would discard the secret.
+  secret.focus();
   return new Promise((resolve) => shown.addEventListener("close", () => resolve()));
 }

@@ -29,7 +29,7 @@ export async function reloadPage() {
 }
 
 /**
- * Shows content after its first update, and updates it until the page is left or its subject is deleted.
+ * Shows content after its first update, and updates it until the page is left.
  * @param {Pick<Page, "main" | "signal">} page
  * @param {(HTMLElement | null)[]} content
  * @param {(reveal: () => void) => Promise<void>} update can reveal the content before it has all details

@@ -40,11 +40,11 @@ export const dryRun = ({ method, parts, body, headers }) => read(method, `dry-ru
  * @returns {HTMLElement}
  */
 export function removal(counting) {
-  const element = h("div", { class: "removal", role: "status" }, h("p", null, "Counting what this removes…"));
+  const element = h("div", { class: "removal", role: "status", "data-pending": true }, h("p", null, "Counting what this removes…"));
   counting.then(
     (found) => element.replaceChildren(...describe(found)),
     (error) => element.replaceChildren(h("p", null, h("strong", null, "Cannot count what this removes: "), error.message)),
-  );
+  ).finally(() => element.removeAttribute("data-pending"));
   return element;
 }
 

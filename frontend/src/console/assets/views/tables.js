@@ -120,7 +120,7 @@ export async function table(page) {
     columns.element,
     h("h2", null, "Erasure"),
     h("p", null, ROWS_OUTLIVE),
-    actions(page.name),
+    actions(page.name, () => folder.textContent),
   ];
   await keepCurrent(page, content, async () => {
     /** @type {Details} */
@@ -174,14 +174,22 @@ function statements(found) {
 
 /**
  * @param {string} name
+ * @param {() => string} shownFolder
  * @returns {HTMLElement}
  */
-function actions(name) {
+function actions(name, shownFolder) {
+  // Another table of the same name has another folder.
+  const guard = () => {
+    const folder = shownFolder();
+    return async () => {
+      if ((await get(["tables", name], null, undefined)).location !== folder) throw new Error(`another table has the name ${name} now, so nothing was changed`);
+    };
+  };
   const loss = "The rows of all deleted and expired records are lost for good.";
-  const rebuild = confirmed("Rebuild the table", loss, { method: "POST", parts: ["tables", name, "rebuild"] }, ({ backlog }) => ({
+  const rebuild = confirmed("Rebuild the table", loss, guard, { method: "POST", parts: ["tables", name, "rebuild"] }, ({ backlog }) => ({
     text: backlog > 0 ? "The rebuild has started." : "The table is rebuilt.",
   }));
-  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", { method: "DELETE", parts: ["tables", name] }, () => ({
+  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", guard, { method: "DELETE", parts: ["tables", name] }, () => ({
     text: `The table ${name} was dropped.`,
     goTo: pageHref("tables"),
   }));
@@ -192,13 +200,20 @@ function actions(name) {
  * A button that shows the counts of a dry run, and asks before it sends the request.
  * @param {string} label
  * @param {string} warning
+ * @param {() => () => Promise<void>} guard is called when the question opens, and returns the check before the request
  * @param {import("./removal.js").Request} request
  * @param {(response: any) => import("../actions/action.js").Result} report
  * @returns {HTMLElement}
  */
-function confirmed(label, warning, request, report) {
-  /** @type {import("../actions/action.js").Run} */
-  const run = async (send) => report((await send(request.method, path(request.parts, null))).body);
-  const click = () => ask({ title: `${label}?`, content: [h("p", null, warning), removal(dryRun(request))], button: label, run });
+function confirmed(label, warning, guard, request, report) {
+  const click = () => {
+    const check = guard();
+    /** @type {import("../actions/action.js").Run} */
+    const run = async (send) => {
+      await check();
+      return report((await send(request.method, path(request.parts, null))).body);
+    };
+    ask({ title: `${label}?`, content: [h("p", null, warning), removal(dryRun(request))], button: label, run });
+  };
   return h("button", { type: "button", click }, label);
 }
