@@ -96,7 +96,8 @@ impl Handle {
         let remedy = if state.fence().is_closed {
             "the cluster is fenced, which prevents that: use the promoted standby, or run `carnax-metadata-node standby cancel`"
         } else {
-            "a leader of this version does so by itself: if this lasts, start this version on all nodes"
+            "a leader of this version does so by itself; if the other nodes run the previous release, finish its upgrade with its \
+            `carnax cluster upgrade`, which needs no outage; otherwise start this version on all nodes and frontends"
         };
         Some(Concern::new(Kind::Upgrade, problem, remedy))
     }

@@ -23,6 +23,8 @@ use crate::local::upgrade::{OldCall, Phase, Servers, ShareUpgradeWait, UpgradeWa
 const HEARD_MAX: Duration = ClusterStatus::SILENCE_MAX;
 /// Each running frontend calls the leader within this time.
 const REPORTED_WITHIN: Duration = ANNOUNCE_INTERVAL.saturating_mul(2);
+/// A running follower is more current than this, and its report is read in time.
+const STANDBY_HEARD_MAX: Duration = Duration::from_mins(5);
 
 /// What the leader knows about a node and a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,7 +177,7 @@ impl Handle {
         Ok(())
     }
 
-    /// The reasons why the level cannot be raised: one sentence for each node or frontend that prevents it.
+    /// The reasons why the level cannot be raised: one sentence for each node, frontend or follower that prevents it.
     fn lacking(&self, from: FeatureLevel, to: FeatureLevel) -> Vec<String> {
         let nodes = self.support(to).into_iter().filter_map(|(member, support)| match support {
             Support::Has => None,
@@ -187,7 +189,24 @@ impl Handle {
         let frontends = machines.into_iter().map(|machine| {
             format!("a frontend on {machine} does not support level {to}, and would be refused: restart it with the new version")
         });
-        nodes.chain(frontends).collect()
+        nodes.chain(frontends).chain(self.old_follower(to)).collect()
+    }
+
+    /// Only a recent report counts, so that a standby that was given up does not prevent upgrades forever.
+    fn old_follower(&self, to: FeatureLevel) -> Option<String> {
+        let now = self.log_time();
+        let findings = self.findings();
+        let report = findings.standby.as_ref()?;
+
+        let is_old =
+            findings.standby_level_max < Some(to) && now.since(report.current_at) < STANDBY_HEARD_MAX;
+        is_old.then(|| {
+            format!(
+                "the follower of the standby {} does not support level {to}, and would stop: restart it with the new version, or \
+                 stop it and wait five minutes",
+                report.location
+            )
+        })
     }
 
     /// All nodes, including this one and learners.

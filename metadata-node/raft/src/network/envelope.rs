@@ -201,11 +201,13 @@ impl Envelopes {
         // Replies pass here too, so each quorum of this node consists of nodes that support the floor.
         if level_max < self.floor {
             self.outdated().insert(envelope.from, (level_max, heard_at));
-            return refuse(format!(
+            let detail = format!(
                 "node {} supports feature levels up to {level_max}, but node {} needs level {}: start the new version on all \
                  nodes",
                 envelope.from, self.node, self.floor
-            ));
+            );
+            // The old node passes this on to its clients, which should retry.
+            return Err(Problem::new(ErrorCode::Unavailable, detail));
         }
         self.outdated().remove(&envelope.from);
 

@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use carnax_metadata_node::standby;
+use carnax_object_store::GetRange;
+use carnax_rpc::UpgradeCluster;
 use carnax_rpc::concern::ListConcerns;
+use carnax_rpc::standby::STANDBY_REPORT;
 use carnax_test_support::{simulate, wait_until};
 use tokio::time::sleep;
 
 use super::fences::interrupt_promotion;
 use super::promoting::{dense, values};
-use super::{Link, region, set};
+use super::{Link, has, region, set};
 use crate::cluster::TestCluster;
 use crate::floor::{BELOW, FLOOR, NEW, assert_refuses};
 use crate::flush::InlineWriter;
@@ -97,4 +100,40 @@ fn the_level_rises_by_itself_only_after_the_standby_has_reported_it() {
         let concerns = east.call(ListConcerns {}).await.unwrap().concerns;
         assert!(concerns.iter().all(|concern| concern.kind != "upgrade"), "{concerns:?}");
     });
+}
+
+#[test]
+fn an_upgrade_is_refused_until_an_old_follower_is_replaced_or_has_been_silent() {
+    for is_replaced in [true, false] {
+        simulate(async move {
+            let (mut east, _west, link) = pair(FLOOR).await;
+            east.restart_with_level(0, NEW).await;
+            report_as_old_follower(&east, &link).await;
+
+            let upgrade = async || east.call(UpgradeCluster { to: None, dry_run: false }).await;
+            let plan = async || east.call(UpgradeCluster { to: None, dry_run: true }).await;
+            wait_until("the obstacle", async || plan().await.is_ok_and(|plan| !plan.lacking.is_empty()))
+                .await;
+            let refusal = upgrade().await.unwrap_err().to_string();
+            assert!(refusal.contains("the follower of the standby"), "{refusal}");
+
+            let _follower = is_replaced.then(|| link.follow_and_report(false, true));
+            sleep(Duration::from_mins(if is_replaced { 1 } else { 5 })).await;
+            assert!(upgrade().await.unwrap().raised);
+        });
+    }
+}
+
+/// Leaves the report of a follower of version 0.7, which has no level.
+async fn report_as_old_follower(primary: &TestCluster, link: &Link) {
+    let follower = link.follow_and_report(false, true);
+    wait_until("a report", async || has(primary, STANDBY_REPORT).await).await;
+    drop(follower);
+
+    let store = &link.primary.store;
+    let (bytes, _) = store.get(STANDBY_REPORT, GetRange::WholeUpTo(u64::MAX)).await.unwrap();
+    let mut report: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+    report.as_object_mut().unwrap().remove("level_max").unwrap();
+    store.delete_many(&[STANDBY_REPORT.to_owned()]).await.remove(0).unwrap();
+    store.put_if_absent(STANDBY_REPORT, bytes::Bytes::from(report.to_string()).into()).await.unwrap();
 }
