@@ -239,8 +239,7 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
         queue: name.clone(),
         version: queue.version,
         topics: queue.topics.iter().map(topic).collect(),
-        // Clients rely on the check of their appends if they get one.
-        default_topic: queue.default_topic(name).cloned(),
+        default_topic: queue.topic_for_new_jobs(name).cloned(),
         start: queue.start,
         config: (*queue.entries).clone(),
         counts,

@@ -41,8 +41,15 @@ impl Queues {
 
 impl Queue {
     /// `None` if it has had several topics from its creation on, or since the removal of the default, and none has its name.
-    pub(crate) fn default_topic(&self, name: &GroupName) -> Option<&TopicName> {
+    pub(super) fn default_topic(&self, name: &GroupName) -> Option<&TopicName> {
         self.kept_default.as_ref().or_else(|| self.evident_topic(name))
+    }
+
+    /// The default for clients. A queue that Kafka's share consumers have created has no definition, so their topics count too.
+    pub(crate) fn topic_for_new_jobs(&self, name: &GroupName) -> Option<&TopicName> {
+        let is_only = self.topics.len() == 1;
+        self.default_topic(name)
+            .or_else(|| self.topics.keys().find(|topic| is_only || topic.as_str() == name.as_str()))
     }
 
     /// Whether its definition names a topic.

@@ -1,7 +1,8 @@
 //! Goal: a new job is stored unless a job that can still run holds its key, and only where its queue reads it.
 
-use carnax_core::id::MessageId;
+use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::name::GroupName;
+use carnax_core::offset::Offset;
 use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, answer};
 use carnax_rpc::{
@@ -28,6 +29,10 @@ impl Workers {
     /// Returns the default topic afterwards.
     fn define(&mut self, topics: &[&str]) -> Option<String> {
         self.apply(Command::PutQueue(put(Some(topics), &[]))).unwrap();
+        self.default_topic()
+    }
+
+    fn default_topic(&mut self) -> Option<String> {
         self.reload();
         let request = DescribeQueue { queue: name(), with_details: false };
         let queue = answer::describe_queue(&self.writer.cluster.state, &request, self.now()).unwrap();
@@ -86,6 +91,16 @@ fn the_default_topic_changes_only_when_it_is_removed() {
     }
     workers.apply(reset(QueueReset::WithoutTopics(vec!["a".parse().unwrap()]))).unwrap();
     assert_eq!(workers.define(&["a", "t"]).as_deref(), Some("t"));
+}
+
+#[test]
+fn the_only_topic_is_the_default_even_if_a_kafka_client_has_added_it() {
+    let mut workers = Workers::new(1, &[]);
+    assert_eq!(workers.define(&[]), None);
+
+    let on = TopicPartition { topic: topic_id(1), partition: PartitionIndex(0) };
+    workers.apply(reset(QueueReset::Offsets([(on, Offset::ZERO)].into()))).unwrap();
+    assert_eq!(workers.default_topic().as_deref(), Some("t"));
 }
 
 #[test]
