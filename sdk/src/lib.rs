@@ -84,15 +84,18 @@ pub use self::{
     producer::Producer, queue::Queue, record::Record, topic::Topic,
 };
 
-// The examples import these from the root too. Their documentation is in their modules.
+// The manual shows these without their modules. Their documentation is in their modules.
 #[doc(no_inline)]
 pub use self::{
-    admin::{CommitEvent, GroupOffsetResponse},
+    admin::{CommitEvent, GroupOffsetResponse, QueueDetails, acl::Acl},
     append::OffsetMove,
     client::{ClientBuilder, Sign},
     consumer::{ConsumedRecord, OffsetReset, Start},
-    error::{ErrorCode, SideEffects},
-    queue::{ReceivedMessage, WorkOptions},
+    error::{ErrorCode, ProblemDocument, Reason, SideEffects},
+    group::RebalanceListener,
+    producer::Delivery,
+    queue::{Outcome, ReceivedMessage, Reject, WorkOptions},
+    raw::Raw,
     record::{Compression, Offset, PartitionIndex, Timestamp},
     topic::TopicId,
 };

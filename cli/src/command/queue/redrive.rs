@@ -46,8 +46,12 @@ impl Redrive {
         );
 
         let redriven = if self.message.is_empty() {
-            let result = admin.redrive_all(&self.queue, self.to.as_deref()).await;
-            result.context("redrive stopped; run the same command again to continue")?
+            match admin.redrive_all(&self.queue, self.to.as_deref()).await {
+                Err(error) if error.retryable() => {
+                    return Err(error).context("redrive stopped; run the same command again to continue");
+                }
+                result => result?,
+            }
         } else {
             let ids: Vec<&str> = self.message.iter().map(String::as_str).collect();
             admin.redrive_jobs(&self.queue, &ids).await?
