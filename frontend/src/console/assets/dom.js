@@ -208,7 +208,7 @@ export async function repeat(millis, signal, task, failed) {
   while (!signal.aborted) {
     try {
       if (!document.hidden) {
-        const timer = hasLoaded ? setTimeout(reportDelay, SLOW_REFRESH) : undefined;
+        const timer = hasLoaded && !hasFailed ? setTimeout(reportDelay, SLOW_REFRESH) : undefined;
         await task().finally(() => clearTimeout(timer));
         hasLoaded = true;
         if (hasFailed) failed(null);

@@ -40,7 +40,7 @@ export const users = forAdministrators(async ({ main, query, signal }) => {
 });
 
 /**
- * @param {AbortSignal} signal
+ * @param {AbortSignal} [signal]
  * @returns {Promise<User[]>}
  */
 async function allUsers(signal) {
@@ -158,7 +158,7 @@ function remove(name) {
     ],
     button: "Delete the user",
     run: async (send) => {
-      const isStored = (await allUsers(undefined)).some((user) => user.name === name && (hasPassword(user) || hasQuotas(user)));
+      const isStored = (await allUsers()).some((user) => user.name === name && (hasPassword(user) || hasQuotas(user)));
       if (!isStored) return { text: `The user ${name} was already deleted.`, isUnexpected: true };
 
       await send("DELETE", path(["users", name], null));
