@@ -24,7 +24,7 @@ use command::Arguments;
 
 /// The Raft logs of an embedded node do not help a user of the command line, and `wait_notice` reports requests that are
 /// repeated.
-const LOG_FILTER: &str = "warn,openraft=off,carnax::retry=error,carnax::command::dev=info";
+const LOG_FILTER: &str = "warn,openraft=off,carnax::retry=error,carnax::command::dev=info,carnax_metadata_node::handle::upgrade=info";
 
 fn main() -> ExitCode {
     let arguments: Arguments = carnax_platform::arguments::parse();

@@ -186,7 +186,7 @@ fn check_level(handle: &Handle, request: &AddNode) -> Result<(), Problem> {
     }
     let detail = format!(
         "the cluster is at feature level {level}, but the node at {} only supports levels up to {known}: \
-         start it with the same version as the other nodes",
+         start it with the same version as the other nodes, and without --feature-level-max",
         request.address
     );
     Err(Problem::new(ErrorCode::Conflict, detail))

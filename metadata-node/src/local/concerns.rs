@@ -38,7 +38,6 @@ pub(crate) use self::links::Links;
 pub(crate) use self::requests::RecentRequests;
 pub(crate) use self::watch::Watch;
 pub(crate) use self::wording::overdue;
-use crate::tasks::backup::heartbeat::ReportDocument;
 
 /// A frontend that cannot store its audit records reports this at each attempt.
 const AUDIT_REPORT_EXPIRY: Duration = Duration::from_secs(60);
@@ -74,9 +73,9 @@ pub(crate) struct SnapshotFailures {
 }
 
 impl Findings {
-    pub(crate) fn note_standby(&mut self, document: Option<ReportDocument>) {
-        self.standby_level_max = document.as_ref().and_then(|document| document.level_max);
-        self.standby = document.map(|document| document.report);
+    pub(crate) fn note_standby(&mut self, report: Option<(StandbyReport, Option<FeatureLevel>)>) {
+        self.standby_level_max = report.as_ref().and_then(|(_, level_max)| *level_max);
+        self.standby = report.map(|(report, _)| report);
     }
 
     /// Beyond the limit of frontends, further ones are ignored.

@@ -46,7 +46,7 @@ enum Outcome {
 /// The expected outcome, independent of the rules in the code.
 fn expected(path: &str, caller: &str) -> Outcome {
     let name = path.rsplit('/').next().unwrap();
-    let only_of_nodes = name.starts_with("Raft") || name == "ProbeBucket";
+    let only_of_nodes = name.starts_with("Raft") || ["ProbeBucket", "ShareUpgradeWait"].contains(&name);
     let of_nodes =
         only_of_nodes || ["AddNode", "DescribeCluster", "DescribeNodeHealth", "ReportUsage"].contains(&name);
     let of_frontends = !only_of_nodes;

@@ -125,9 +125,9 @@ pub fn floor_refusal(status: &ClusterStatus) -> Option<Problem> {
 
     let found = status.feature_level.map_or_else(|| "none".to_owned(), |level| level.to_string());
     let detail = format!(
-        "feature level of the cluster too low: {found}, this frontend needs {}; finish the earlier upgrade by running \
-         `carnax cluster upgrade` with the command line and a frontend of the previous release, or upgrade the \
-         metadata nodes, which then raise the level",
+        "feature level of the cluster too low: {found}, this frontend needs {}; if the metadata nodes run the previous \
+         release, run `carnax cluster upgrade` with its command line and frontend; otherwise upgrade the metadata nodes, \
+         which then raise the level, or say at /readyz why they cannot",
         level::FLOOR
     );
     Some(Problem::new(ErrorCode::Unavailable, detail).with(|facts| facts.retry_after_seconds = Some(1)))

@@ -137,7 +137,7 @@ impl Backup {
             }
         };
         match reading.await {
-            Ok(own) => self.handle.findings().note_standby(own),
+            Ok(own) => self.handle.findings().note_standby(own.map(|own| (own.report, own.level_max))),
             Err(error) => log_repeated!(warn, %error, "failed to read the report of the standby, retrying"),
         }
     }
