@@ -10,6 +10,7 @@
 
 mod acls;
 mod commit;
+mod failure;
 pub mod feed;
 mod floor;
 mod partitions;
@@ -22,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::problem::{Problem, Reason};
+use carnax_core::problem::Problem;
 use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{AnyReply, CallError, Channel, EncodedCall};
@@ -32,6 +33,8 @@ use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
+pub use self::failure::{CommandError, is_at_limit, is_node_error, no_quorum};
+use self::failure::{describe_refusal, is_final, not_done_in_time};
 pub use self::floor::floor_refusal;
 use self::routing::Nodes;
 use self::waiting::Survey;
@@ -39,16 +42,6 @@ use crate::config::CallSettings;
 use crate::health::{Health, Status};
 
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(500) };
-
-#[derive(Debug, Clone)]
-pub enum CommandError {
-    /// The command had no effect and will have none.
-    NotDone(Problem),
-    /// A retry was rejected after an attempt with an unknown outcome, which may have taken effect.
-    RefusedRetry(Problem),
-    /// The command may have taken effect or may still take effect.
-    Unknown(Problem),
-}
 
 /// Calls metadata nodes. Shared by all parts of a frontend.
 #[derive(Debug)]
@@ -406,26 +399,6 @@ impl Drop for QueryAttempt<'_> {
     }
 }
 
-impl CommandError {
-    pub fn into_problem(self) -> Problem {
-        match self {
-            Self::NotDone(problem) | Self::RefusedRetry(problem) | Self::Unknown(problem) => problem,
-        }
-    }
-}
-
-impl From<Problem> for CommandError {
-    fn from(problem: Problem) -> Self {
-        Self::NotDone(problem)
-    }
-}
-
-impl From<CommandError> for Problem {
-    fn from(error: CommandError) -> Self {
-        error.into_problem()
-    }
-}
-
 /// The retries of a call. Delays start after each node has been tried once.
 #[derive(Debug)]
 pub struct Retries {
@@ -452,54 +425,4 @@ impl Retries {
         tokio::time::sleep(delay).await;
         true
     }
-}
-
-/// Whether every node would refuse the call. Only the state gives reasons: an overloaded node uses the same codes without
-/// one.
-fn is_final(problem: &Problem) -> bool {
-    !is_node_error(problem.code) || problem.has_reason()
-}
-
-/// The error of a command after its last attempt. A refusal that names what it waits for, such as a transaction or the sweep of
-/// a queue, comes from the state, so the nodes work.
-fn not_done_in_time(call: &str, error: CallError) -> Problem {
-    match error {
-        CallError::Refused(problem)
-            if problem.code == ErrorCode::TooManyRequests
-                && (problem.facts.topic.is_some() || problem.facts.expected.is_some()) =>
-        {
-            problem
-        }
-        error => no_quorum(call, &error),
-    }
-}
-
-fn describe_refusal(error: CallError) -> CallError {
-    match error {
-        CallError::Refused(problem) => CallError::Refused(problem.described()),
-        error => error,
-    }
-}
-
-/// Whether the state has no room for a command.
-pub fn is_at_limit(problem: &Problem) -> bool {
-    matches!(problem.reason(), Some(Reason::LimitReached | Reason::ShareUsedUp))
-}
-
-/// Whether an error is caused by the state of the node, so that another node may succeed.
-pub fn is_node_error(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::NotLeader
-            | ErrorCode::NoQuorum
-            | ErrorCode::Unavailable
-            | ErrorCode::Draining
-            | ErrorCode::OutcomeUnknown
-            | ErrorCode::TooManyRequests
-    )
-}
-
-pub fn no_quorum(call: &str, error: &CallError) -> Problem {
-    Problem::new(ErrorCode::NoQuorum, format!("{call} failed on all metadata nodes; last error: {error}"))
-        .with(|facts| facts.retry_after_seconds = Some(1))
 }

@@ -15,7 +15,7 @@ use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::is_final;
+use super::failure::is_final;
 
 /// Maximum number of nodes that are not configured but were reported by other nodes.
 const DISCOVERED_MAX: usize = 64;
