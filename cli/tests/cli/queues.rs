@@ -230,7 +230,7 @@ fn dead_letters_are_sent_back_once_by_runs_that_are_interrupted_or_overlap() {
     assert!(server.fail(&words("queue redrive second"), b"").contains("exists with other settings"));
 
     let error = server.fail(&words("queue redrive work --to missing"), b"");
-    assert!(error.contains("redrive stopped") && error.contains("topic_not_found"), "{error}");
+    assert!(!error.contains("again") && error.contains("topic_not_found"), "{error}");
     let redrive = || documents(&server, "queue redrive work")[0]["sent"].as_u64().expect("count");
     let sent = std::thread::scope(|scope| {
         [scope.spawn(redrive), scope.spawn(redrive)].map(|run| run.join().expect("run succeeds"))

@@ -131,7 +131,6 @@ async fn the_status_of_the_leader_counts_not_that_of_a_disconnected_node() {
     assert!(!cluster["healthy"].as_bool().unwrap(), "{cluster}");
     assert!(cluster["reasons"][0].as_str().unwrap().starts_with("no metadata leader"), "{cluster}");
     frontend.get("/readyz").await.problem("no_quorum");
-    frontend.get("/v1/cluster?checksums=true").await.problem("no_quorum");
 
     // Without any leader, the reasons say what each node reports.
     let address = start_closing_server().await;

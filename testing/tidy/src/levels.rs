@@ -14,7 +14,7 @@ const SERVING_STATE: [&str; 2] = ["answer", "command/hints.rs"];
 const BOUNDS: [&str; 3] = ["CURRENT", "FLOOR", "UNRECORDED"];
 
 fn only_serves(path: &str) -> bool {
-    if path.starts_with("testing/") || path.contains("/tests") {
+    if path.starts_with("testing/") || path.contains("/tests") || path.contains("/benches/") {
         return false;
     }
     path.strip_prefix(STATE).is_none_or(|path| SERVING_STATE.iter().any(|part| path.starts_with(part)))

@@ -187,6 +187,7 @@ mod tests {
         let mut table = json!({
             "topic": "shop.public.orders", "mode": "cdc", "version": 1, "backlog": 0, "backlog_ms": 0, "reads": "current",
             "compacted": false, "location": "s3://b/t", "updated": 1, "rows": 1, "errors": 0, "files": 1, "bytes": 1, "gap": 0,
+            "condition": {"state": "complete", "causes": [], "failed_values": {}},
             "columns": [{"name": "a_b", "type": "int", "field": "a\nb"}],
             "source": {"connector": "postgresql", "tables": ["shop.public.ö'; DROP TABLE \"t\"; --\u{1b}"]},
         });

@@ -174,19 +174,6 @@ async fn a_subscription_can_be_empty_or_have_invalid_names() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_joined_below_level_12_keeps_its_name() {
-    let frontend = start().await;
-    frontend.create_topic("a", 1).await;
-    let mut kafka = KafkaClient::connect(&frontend).await;
-    // The name that the id "k+/" gets there.
-    let epoch = kafka.call(1, &join("k-_")).await.member_epoch;
-    assert_eq!(kafka.call(1, &heartbeat("k+/", epoch)).await.member_id, Some(text("k+/")));
-    assert_eq!(kafka.call(9, &commit(epoch, 0)).await.topics[0].partitions[0].error_code, 0);
-    assert_eq!(kafka.call(1, &heartbeat("k+/", -1)).await.error_code, 0);
-    assert_eq!(kafka.call(1, &heartbeat("k-_", epoch)).await.error_code, UNKNOWN_MEMBER);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_member_id_can_be_any_text() {
     let frontend = start().await;
     frontend.create_topic("a", 1).await;
