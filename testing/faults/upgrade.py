@@ -7,6 +7,7 @@ below-floor  From an older release, whose nodes the new ones refuse. An operator
 
 import argparse
 import pathlib
+import urllib.error
 
 import load
 import recovery
@@ -62,6 +63,14 @@ def feature_level(cluster: Cluster) -> int:
     return int(cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["feature_level"])
 
 
+def is_isolated(node: Server) -> bool:
+    try:
+        node.open("GET", "/readyz").close()
+    except urllib.error.HTTPError as refusal:
+        return b"is isolated" in refusal.read()
+    return False
+
+
 def check_rolling(old: pathlib.Path, new: pathlib.Path) -> None:
     with servers.running(old, new / "carnax-s3-test-server", Loopback()) as cluster, load.running(cluster) as clients:
         cluster.programs = new
@@ -98,12 +107,14 @@ def check_below_floor(old: pathlib.Path, new: pathlib.Path) -> None:
 
         # The first new node is isolated, so the old ones go on, and it can still go back.
         restart(first, new)
+        wait_for("isolation of the new node", lambda: is_isolated(first))
         records.append(100)
         restart(first, old)
         cluster.wait_until_healthy()
         assert feature_level(cluster) == old_level
 
         restart(first, new)
+        wait_for("isolation of the new node", lambda: is_isolated(first))
         records.append(100)
         restart(second, new)
         restart(cluster.frontends[0], new)
