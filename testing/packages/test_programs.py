@@ -71,11 +71,11 @@ print(found.command_line(), found.lambda_package(found.folder), found.release(),
             self.assertEqual(start(default, **{name: "set"}), (2, ""))
             self.assertEqual(start(["dev"], **{name: "set"}), (0, "dev\n"))
 
-    def test_tags_of_earlier_versions_keep_the_names_of_their_images(self) -> None:
-        for tag, name in {"0.5.0": "carnax-frontend", "build-7": "carnax-frontend", "0.6.0-dev": "carnax", "0.10.0": "carnax"}.items():
+    def test_each_server_can_have_its_own_tag_of_the_one_image(self) -> None:
+        for tag in ("0.7.0", "build-7"):
             values = f"objectStore.url=s3://carnax,tls.betweenServers=false,tls.clients=false,image.registry=own,frontend.imageTag={tag}"
             chart = subprocess.run(["helm", "template", INFRA / "chart", "--set", values], capture_output=True, text=True, check=True).stdout
-            self.assertRegex(chart, rf'image: "own/{name}:{tag}"\s+command: \[carnax-frontend\]')
+            self.assertRegex(chart, rf'image: "own/carnax:{tag}"\s+command: \[carnax-frontend\]')
             self.assertRegex(chart, r'image: "own/carnax:\S+"\s+command: \[carnax-metadata-node\]')
 
 

@@ -82,9 +82,8 @@ class Exchange(http.server.BaseHTTPRequestHandler):
     do_GET = do_PUT = do_POST = do_DELETE = serve
 
     def forward(self, body: bytes) -> tuple[int, bytes, str]:
-        # Without IAM, a function URL passes the signature on.
-        removed = ("authorization", "host") if self.server.has_iam else ("host",)
-        headers = {name: value for name, value in self.headers.items() if name.lower() not in removed}
+        # The Lambda function removes a signature, which the frontend of this test would take for a token.
+        headers = {name: value for name, value in self.headers.items() if name.lower() not in ("authorization", "host")}
         with contextlib.closing(http.client.HTTPConnection(self.server.frontend, timeout=DEADLINE_SECONDS)) as connection:
             connection.request(self.command, self.path, body, headers)
             response = connection.getresponse()

@@ -79,7 +79,7 @@ def a_function_url_without_iam_needs_no_signature(sdk: Sdk) -> None:
         sdk.run("pause")
         sdk.settings |= credentials("KEY")
         sdk.run("resume")
-        assert not sdk.call("GET")["paused"] and len(gateway.signed) == 1
+        assert not sdk.call("GET")["paused"] and gateway.unsigned and gateway.signed
 
 
 def the_libraries_of_aws_are_optional(sdk: Sdk) -> None:
