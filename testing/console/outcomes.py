@@ -4,11 +4,14 @@ import json
 import pathlib
 import time
 
+from confluent_kafka import Producer
+
 import layout
 from access import acl
 from harness.servers import TOKEN, Server
 from jobs import Queue
 from page import ENTER, Page
+from stock import LOGIN
 
 FLIGHTS = pathlib.Path(__file__).parents[2] / "cli/samples/flights.ndjson"
 # Keeps an exported file instead of saving it.
@@ -42,6 +45,7 @@ def run(server: Server, page: Page) -> None:
     follow_a_topic_that_comes_back(server, page)
     undelete_under_another_name(server, page)
     search_flights(server, page)
+    search_behind_a_transaction(server, page)
     pause_with_double_click(page)
     keep_rows_in_place(Queue(server, "mail"), page)
     reset_while_records_arrive(server, page)
@@ -176,6 +180,19 @@ def search_flights(server: Server, page: Page) -> None:
     assert len(page.texts(".records tbody tr")) == len(from_jfk) - 500
     assert [json.loads(line)["value"] for line in page.run(EXPORT).splitlines()] == from_jfk
     look(page, "search")
+
+
+def search_behind_a_transaction(server: Server, page: Page) -> None:
+    server.call("PUT", "/v1/topics/withheld", {})
+    producer = Producer({"bootstrap.servers": server.kafka_address, "transactional.id": "withheld", **LOGIN, "log_level": 0})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("withheld", b"{}")
+    producer.flush()
+
+    page.open("topics/withheld/records?from=earliest&value=a")
+    page.expect_part(".remarks", "The search ends at an open transaction")
+    producer.abort_transaction()
 
 
 def pause_with_double_click(page: Page) -> None:

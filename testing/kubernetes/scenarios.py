@@ -118,7 +118,7 @@ def load_release(commit: str, release: str) -> str:
 
 
 def running_versions() -> set[str]:
-    return {pod["spec"]["containers"][0]["image"].split(":")[1] for pod in get("pods")["items"]}
+    return {pod["spec"]["containers"][0]["image"].split(":")[1] for pod in get("pods")["items"] if pod["status"]["phase"] == "Running"}
 
 
 def identity() -> None:

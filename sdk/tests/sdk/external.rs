@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::dev::{Dev, forward};
-use crate::server::{Received, Reply, Server, client, in_time};
+use crate::server::{Received, Server, client, in_time};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program carnax"]
@@ -88,21 +88,18 @@ async fn declarations_add_what_is_missing_and_change_nothing_else() {
     assert_eq!(config.remove("deliveries.max").unwrap(), "3");
     assert!(queue.declare(&PutQueue::new(["missing"])).await.unwrap_err().is(ErrorCode::TopicNotFound));
 
-    // The server does not know the route of declarations, and the first write is lost. It is repeated only after another read.
-    let (url, losses) = (dev.url.clone(), tokio::sync::Semaphore::new(1));
+    // A server that lacks a route gets no other request in its place.
+    let url = dev.url.clone();
     let proxy = Server::start(move |mut request: Received| {
         request.path = request.path.replace("/declare", "/unknown");
-        let is_lost = request.method == "PUT" && losses.try_acquire().map(|permit| permit.forget()).is_ok();
-        let forwarded = forward(url.clone(), request);
-        async move { if is_lost { Reply::Disconnect } else { forwarded.await } }
+        forward(url.clone(), request)
     })
     .await;
     let queue = crate::server::client(&proxy).queue("new");
-    for _ in 0..2 {
-        in_time(queue.declare(&PutQueue::new(["a"]))).await.unwrap();
-    }
+    let error = in_time(queue.declare(&PutQueue::new(["a"]))).await.unwrap_err();
+    assert!(error.to_string().contains("the server may be older than this client"), "{error}");
     let methods: Vec<_> = proxy.received().into_iter().map(|request| request.method).collect();
-    assert_eq!(methods, ["GET", "POST", "GET", "PUT", "GET", "PUT", "GET", "GET"]);
+    assert_eq!(methods, ["GET", "POST"]);
 }
 
 #[tokio::test]
