@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::outcome::FrontendOutcomes;
 use crate::{Callers, FrontendList, StreamCall};
 
-/// The reply to [`AnnounceFrontend`].
+/// The frontends that the leader has heard from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveFrontends {
     /// The frontends in order of their addresses, each address once.
@@ -18,7 +18,7 @@ pub struct LiveFrontends {
     pub complete: bool,
 }
 
-/// The reply to [`ReportLoad`].
+/// The frontends, and how many of them lead partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RankedFrontends {
     /// All frontends.

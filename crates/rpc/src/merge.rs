@@ -140,7 +140,7 @@ pub struct ReplaceSlices {
     /// Size of the object in bytes, including header and footer.
     pub size: u64,
     /// In order of partitions and offsets; below feature level 12, one part per partition. The object of a single part
-    /// has a key under [`merged`](SegmentKey::merged), others have a normal segment key.
+    /// has a key under [`merged`](carnax_core::object_key::SegmentKey::merged), others have a normal segment key.
     pub parts: Vec<ReplacedPart>,
 }
 

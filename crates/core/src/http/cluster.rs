@@ -143,7 +143,7 @@ pub struct MembershipChanged {
     pub nodes: Vec<NodeStatus>,
 }
 
-/// The reply to [`ListFrontends`].
+/// The frontends that serve Kafka clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FrontendList {
