@@ -33,6 +33,12 @@ WATCH_PAUSES = """
     window.pauses = [];
     window.setTimeout = (task, millis, ...rest) => (rest.length > 0 ? start(task, millis, ...rest) : (pauses.push(millis), start(task, 20)));
 """
+FREEZE = """
+    const send = window.fetch;
+    const { promise, resolve } = Promise.withResolvers();
+    window.thaw = resolve;
+    window.fetch = (...request) => promise.then(() => send(...request));
+"""
 OPEN_QUESTION = """
     [...document.querySelectorAll("main button")].find((it) => it.textContent === "Delete the topic").click();
     return document.querySelector("dialog form > button").disabled;
@@ -56,6 +62,7 @@ def run(server: Server, page: Page) -> None:
     create_administrator(server, page)
     hide_from_restricted_token(server, page)
     recover_from_outage(page)
+    wait_for_a_frozen_server(page)
 
 
 def look(page: Page, name: str) -> None:
@@ -426,6 +433,20 @@ def hide_from_restricted_token(server: Server, page: Page) -> None:
     page.open("transactions")
     page.expect(".empty", "No transaction is open.")
     page.sign_in(TOKEN)
+
+
+def wait_for_a_frozen_server(page: Page) -> None:
+    page.open("queues")
+    page.expect_column("Queue", "mail")
+    page.click("Create a queue")
+    page.fill({"Name": "late", "Topics": "flights"})
+    page.run(FREEZE)
+    page.click("Create the queue")
+    assert page.run("return [...document.querySelectorAll('details input')].every((it) => it.readOnly)")
+    page.expect_part(".problem", "The page shows the state of ")
+
+    page.run("thaw()")
+    page.expect("h1", "Queue late")
 
 
 def recover_from_outage(page: Page) -> None:
