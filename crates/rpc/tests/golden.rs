@@ -26,7 +26,7 @@ enum Value {
     Signed(i64),
     List(Vec<Self>),
     Map(BTreeMap<Self, Self>),
-    /// Also text.
+    /// A byte string or a text.
     Bytes(Bytes),
 }
 

@@ -192,7 +192,7 @@ impl Handle {
         nodes.chain(frontends).chain(self.old_follower(to)).collect()
     }
 
-    /// Only a recent report counts, so that a standby that was given up does not prevent upgrades forever.
+    /// Describes a follower that lacks the level. Only a recent report counts, so an abandoned standby blocks no upgrade.
     fn old_follower(&self, to: FeatureLevel) -> Option<String> {
         let now = self.log_time();
         let findings = self.findings();

@@ -140,7 +140,7 @@ impl UpgradeWait {
 }
 
 impl Phase {
-    /// Only the standby is a concern: the other phases are part of each upgrade, were chosen, or have their own concerns.
+    /// The concern about a standby. The other phases are part of each upgrade, were chosen, or have their own concerns.
     pub(crate) fn concern(&self) -> Option<Concern> {
         if *self != Self::Standby {
             return None;

@@ -196,7 +196,8 @@ mod tests {
             to: Offset(to),
             reason,
         };
-        let (finished, lost) = (UnsettledReason::Finished, UnsettledReason::LeaseLost);
+        let finished = UnsettledReason::Finished;
+        let lost = UnsettledReason::LeaseLost;
         let unsettled = vec![part(0, 5, 7, finished), part(0, 7, 8, lost), part(2, 1, 2, lost)];
         let settled = MessagesSettled { unsettled };
         let asked = [(0, 4), (0, 5), (0, 6), (0, 7), (0, 8), (1, 1), (2, 1), (2, 2)];

@@ -30,7 +30,7 @@ impl EntryAttributes {
     /// Of an entry that a later version has stored.
     pub(super) const UNKNOWN: Self = Self { value_type: ValueType::String, is_listed: true, is_kept: true };
 
-    /// Of an entry that is listed, and that AlterConfigs resets.
+    /// The attributes of an entry that is listed, and that AlterConfigs resets.
     pub(super) const fn plain(value_type: ValueType) -> Self {
         Self { value_type, is_listed: true, is_kept: false }
     }
