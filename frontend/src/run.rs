@@ -125,7 +125,8 @@ async fn run_until(
     tracing::info!(%address, object_store = %settings.object_store, "frontend started");
     let (services, store) = (Arc::clone(&frontend.services), Arc::clone(&frontend.store));
     let feed_openings = frontend.feed_openings.clone();
-    let monitor = Monitor { services, store, feed_openings, serves_kafka: kafka.is_some() };
+    let feature_level = tokio::sync::watch::Sender::default();
+    let monitor = Monitor { services, store, feed_openings, serves_kafka: kafka.is_some(), feature_level };
     let monitor = tokio::spawn(frontend.closing.clone().run_until_cancelled_owned(monitor.run()));
     let server = tokio::spawn(frontend.server().serve(frontend.tls.listener(listener)));
     let worker = tokio::spawn(run_workers(

@@ -83,6 +83,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::JoinClassicGroup => join_classic_group,
         rpc::SyncClassicGroup => sync_classic_group,
         rpc::HeartbeatClassicGroup => heartbeat_classic_group,
+        rpc::RepeatCalls => repeat_calls,
         rpc::ReportFrontend => report_frontend,
         rpc::DescribeProgress => describe_progress,
         rpc::DescribeName => describe_name,

@@ -104,6 +104,9 @@ pub struct FrontendReported {
     /// Whether the requests of this frontend are a concern.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requests_fail: bool,
+    /// The feature level of the cluster; `None` from a node of release 0.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<u32>,
 }
 
 /// Reports each change of the list of brokers, for as long as the node leads. If the caller closes the stream or its

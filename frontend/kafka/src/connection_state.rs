@@ -7,6 +7,7 @@ use carnax_core::name::TransactionalId;
 use tokio_util::sync::CancellationToken;
 
 use super::awaited_offsets::AwaitedOffsets;
+use super::contention::Contention;
 use super::deferred_close::DeferredClose;
 use super::incoming::Incoming;
 use super::predecessors::Predecessors;
@@ -27,6 +28,7 @@ pub(crate) struct ConnectionState {
     pub(crate) client: OnceLock<String>,
     pub(crate) append_throttle: AppendThrottle,
     pub(crate) awaited_offsets: AwaitedOffsets,
+    pub(crate) contention: Contention,
     pub(crate) deferred_close: DeferredClose,
     pub(crate) predecessors: Predecessors,
     pub(crate) request_window: RequestWindow,
@@ -45,6 +47,7 @@ impl ConnectionState {
             client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
             awaited_offsets: AwaitedOffsets::default(),
+            contention: Contention::default(),
             deferred_close: DeferredClose::default(),
             predecessors: Predecessors::default(),
             request_window: RequestWindow::default(),

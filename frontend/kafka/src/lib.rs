@@ -23,6 +23,7 @@ mod brokers;
 mod client;
 mod connection;
 mod connection_state;
+mod contention;
 mod deferred_close;
 mod dispatch;
 mod engines;

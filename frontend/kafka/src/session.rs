@@ -155,6 +155,7 @@ impl Session {
 
     async fn handle(&mut self, frame: Frame) -> Result<Reply, CloseReason> {
         let Frame { start, rest, memory: received } = frame;
+        self.state.contention.note_handled();
         self.state.transaction_numbers.note_handled();
         let Some(start) = start else {
             return self.log_in_without_headers(&rest).await.map(Reply::Complete);
@@ -247,6 +248,7 @@ impl Session {
             address: self.peer,
             arrived: self.arrived,
             incoming: &self.state.incoming,
+            contention: &self.state.contention,
             offered_members: &self.offered_members,
             last_commits: &self.last_commits,
             last_patterns: &self.last_patterns,

@@ -8,6 +8,7 @@ mod jobs;
 mod lost;
 mod queues;
 mod registry;
+mod repeated_calls;
 mod status;
 mod tables;
 mod tokens;
@@ -39,6 +40,7 @@ use carnax_rpc::{
 };
 
 pub use self::lost::Lost;
+pub use self::repeated_calls::BatchCounts;
 use super::network;
 
 /// The log time at the start, in milliseconds.
@@ -63,6 +65,7 @@ pub struct FakeMetadata {
 
 struct Inner {
     log: Mutex<Log>,
+    batches: repeated_calls::Batches,
     commit_faults: Mutex<VecDeque<CommitFault>>,
     group_faults: Mutex<VecDeque<Lost>>,
     commits: Mutex<Vec<(SessionId, CommitNumber)>>,
@@ -101,6 +104,7 @@ impl FakeMetadata {
         };
         let inner = Arc::new(Inner {
             log: Mutex::new(log),
+            batches: repeated_calls::Batches::default(),
             commit_faults: Mutex::default(),
             group_faults: Mutex::default(),
             commits: Mutex::default(),
@@ -367,6 +371,7 @@ fn router(inner: &Arc<Inner>) -> Router {
     let router = topics::routes(topic_routes(router, inner), inner);
     let router = status::routes(registry::routes(router, inner), inner);
     let router = classic_groups::routes(group_routes(router, inner), inner);
+    let router = repeated_calls::routes(router, inner);
     let router = tables::routes(job_routes(router, inner), inner);
     let router = queues::routes(token_routes(router, inner), inner);
     let router = transactions::routes(commits::routes(router, inner), inner);

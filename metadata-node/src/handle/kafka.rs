@@ -37,7 +37,8 @@ impl Handle {
         let requests_fail =
             report.outcomes.as_ref().is_some_and(|outcomes| self.note_outcomes(term, outcomes));
         let reported = self.counted(self.0.parts.frontends.report(term, report))?;
-        Ok(FrontendReported { time: self.agreed_time(), requests_fail, ..reported })
+        let feature_level = Some(self.feature_level().0);
+        Ok(FrontendReported { time: self.agreed_time(), requests_fail, feature_level, ..reported })
     }
 
     /// Reports changes of the brokers until this leadership ends or `shutdown` is cancelled.

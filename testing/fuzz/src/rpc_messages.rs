@@ -43,7 +43,7 @@ messages! {
     DescribeTransaction, TransactionDescription,
     PutQueue, DescribeQueue, QueueDescription, ListQueues, QueuePage, ResetQueue, DeleteQueue, ReceiveMessages,
     MessagesReceived, SettleMessages, MessagesSettled, TakeDeadLetters, DeadLettersTaken, JoinQueue, HeartbeatQueue,
-    LeaveQueue, ForcePutQueue, PutQueueWakeup,
+    RepeatCalls, CallsRepeated, LeaveQueue, ForcePutQueue, PutQueueWakeup,
     PlanTable, TablePlan, ListTables, TablePage, CommitTable, DropTable, TakeTable, TableTaken, ReportTable, MarkTable,
     FindOrphanTables,
     RegisterSchema, DeleteSchemas, ConfigureSubject, DescribeSubject, SubjectDescription, FindSchemas, SchemasFound,

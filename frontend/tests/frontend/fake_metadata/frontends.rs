@@ -54,7 +54,8 @@ impl Inner {
             Some(health) => Some(self.report_health(report, health.works)?),
             None => None,
         };
-        Ok(FrontendReported { others_work, brokers, ..FrontendReported::default() })
+        let feature_level = self.changed_status().feature_level;
+        Ok(FrontendReported { others_work, brokers, feature_level, ..FrontendReported::default() })
     }
 
     /// Returns whether another frontend works.
