@@ -99,6 +99,9 @@ def run_all(runs: list[Run], jobs: int) -> int:
         for run in runs:
             tasks.append(pool.apply_async(run_case, (run,), callback=lambda result: print(result[1], flush=True)))
             time.sleep(START_PAUSE_SECONDS)
+        # Leaving the block sends SIGTERM. A worker that has just been forked loses that signal, and the pool then waits for ever.
+        pool.close()
+        pool.join()
         return sum(task.get()[0] for task in tasks)
 
 
