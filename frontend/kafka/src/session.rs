@@ -174,6 +174,7 @@ impl Session {
                     Message::decode(body).map_err(invalid)?;
                 tracing::debug!(client_software_name, client_software_version, "Kafka client connected");
                 self.lanes.software = Software::new(&client_software_name, &client_software_version);
+                self.state.contention.note_software(self.lanes.software);
                 self.state.predecessors.note_software(&client_software_name);
                 if self.lanes.software.is_librdkafka() {
                     self.last_commits.expect_repeats(self.server.services.clock.monotonic());

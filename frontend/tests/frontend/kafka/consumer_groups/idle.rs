@@ -12,8 +12,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::super::super::fake_metadata::BatchCounts;
 use super::super::super::support::Frontend;
 use super::super::client::fetch;
+use super::offsets::connect_as;
 use super::{KafkaClient, UNKNOWN_MEMBER, classic, commit, heartbeat, join, partitions, start, text};
 
+const JAVA: &str = "apache-kafka-java";
 const INTERVAL: Duration = Duration::from_secs(3);
 const ROUNDS: u32 = 4;
 const MEMBERS_PER_PROTOCOL: u32 = 40;
@@ -50,7 +52,7 @@ async fn idle_http_member(frontend: &Frontend, group: &str, first: Instant) {
 
 async fn idle_classic_member(frontend: &Frontend, group: &str, first: Instant) {
     let group = GroupId(text(group));
-    let mut kafka = KafkaClient::connect(frontend).await;
+    let mut kafka = connect_as(frontend, JAVA).await;
     let joined = kafka.call(3, &classic::join("connect").with_group_id(group.clone())).await;
     assert_eq!(kafka.call(3, &classic::sync(&joined).with_group_id(group.clone())).await.error_code, 0);
 
@@ -64,7 +66,7 @@ async fn idle_classic_member(frontend: &Frontend, group: &str, first: Instant) {
 /// The member also repeats its offset commit, as Java's consumer does.
 async fn idle_kafka_member(frontend: &Frontend, group: &str, first: Instant) {
     let group = GroupId(text(group));
-    let mut kafka = KafkaClient::connect(frontend).await;
+    let mut kafka = connect_as(frontend, JAVA).await;
     let epoch = kafka.call(1, &join("k+/").with_group_id(group.clone())).await.member_epoch;
     let heartbeat = heartbeat("k+/", epoch).with_group_id(group.clone());
     let commit = commit(epoch, 0).with_group_id(group);
@@ -116,7 +118,7 @@ async fn a_heartbeat_waits_only_if_it_is_infrequent_and_half_of_its_session_rema
 #[tokio::test(start_paused = true)]
 async fn a_repeated_heartbeat_reports_a_new_assignment_and_a_removal() {
     let frontend = start_with_topic().await;
-    let mut kafka = KafkaClient::connect(&frontend).await;
+    let mut kafka = connect_as(&frontend, JAVA).await;
     let request = heartbeat("k", kafka.call(1, &join("k")).await.member_epoch);
     assert_eq!(partitions(&kafka.call(1, &request).await), None);
 
@@ -133,7 +135,7 @@ async fn a_repeated_heartbeat_reports_a_new_assignment_and_a_removal() {
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_does_not_wait_in_front_of_other_requests() {
     let frontend = start_with_topic().await;
-    let mut kafka = KafkaClient::connect(&frontend).await;
+    let mut kafka = connect_as(&frontend, JAVA).await;
     let epoch = kafka.call(1, &join("k+/")).await.member_epoch;
     let request = heartbeat("k+/", epoch);
     let epochs = join_over_http(&frontend, "other", 45_000).await;
@@ -151,14 +153,17 @@ async fn a_heartbeat_does_not_wait_in_front_of_other_requests() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_fetches_sends_its_heartbeats_alone() {
+async fn clients_that_may_be_blocked_by_a_heartbeat_send_it_alone() {
     let frontend = start_with_topic().await;
-    let mut kafka = KafkaClient::connect(&frontend).await;
-    let request = heartbeat("k", kafka.call(1, &join("k")).await.member_epoch);
-    kafka.call(12, &fetch("a", 0, 1_000, 0)).await;
+    let unnamed = KafkaClient::connect(&frontend).await;
+    let mut fetching = connect_as(&frontend, "sarama").await;
+    fetching.call(12, &fetch("a", 0, 1_000, 0)).await;
 
-    repeat(Instant::now(), async || assert_eq!(partitions(&kafka.call(1, &request).await), None)).await;
-    assert_eq!(frontend.metadata.take_batch_counts(), BatchCounts::default());
+    for (member, mut kafka) in [("unnamed", unnamed), ("fetching", fetching)] {
+        let request = heartbeat(member, kafka.call(1, &join(member)).await.member_epoch);
+        repeat(Instant::now(), async || assert_eq!(kafka.call(1, &request).await.error_code, 0)).await;
+        assert_eq!(frontend.metadata.take_batch_counts(), BatchCounts::default(), "{member}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
