@@ -1,6 +1,8 @@
 //! Goal: a frontend is notified only of the partitions that it subscribes to, and only by a node that is current.
 //! Method: compares the feeds of a topic and of one of its partitions; stops the other nodes of a cluster.
 
+use std::time::Duration;
+
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
@@ -9,7 +11,7 @@ use carnax_rpc::{
     WatchedSubject,
 };
 use carnax_test_support::{finish, simulate};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt as _, Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -90,6 +92,22 @@ fn a_feed_reports_only_the_watched_partition() {
             None,
             "the feed ends with the subscriptions"
         );
+    });
+}
+
+#[test]
+fn the_feed_of_a_follower_reports_a_commit_without_later_entries_or_heartbeats() {
+    simulate(async {
+        let cluster = TestCluster::start(3).await;
+        let mut writer = Writer::open(&cluster, "t").await;
+        let follower = (cluster.leader().await + 1) % 3;
+        let mut feed = watch_topic(&cluster, follower, writer.topic).await;
+
+        for _ in 0..10 {
+            writer.commit(&cluster).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            assert_eq!(feed.next().now_or_never().flatten().unwrap().partitions.len(), 1);
+        }
     });
 }
 

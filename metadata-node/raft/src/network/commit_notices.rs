@@ -176,7 +176,7 @@ mod tests {
         let start = Instant::now();
         let leader_id = LeaderId { term: 1, node_id: 1 };
         let requests = stream::iter((0..).zip(timeline.chars())).filter_map(|(at, kind)| async move {
-            tokio::time::sleep_until(start + Duration::from_millis(at)).await;
+            sleep_until(start + Duration::from_millis(at)).await;
             let entries =
                 Vec::from_iter((kind == 'E').then(|| RaftEntry::new_blank(LogId::new(leader_id, at))));
             let vote = Vote { leader_id, committed: true };
