@@ -31,6 +31,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let calls = visit_requests(Calls { router: Router::new(), handle })
         .query::<rpc::DescribeTopic>(answer::describe_topic)
         .query::<rpc::DescribeHoles>(answer::describe_holes)
+        .query::<rpc::ReadInlineSlices>(answer::read_inline_slices)
         .query::<rpc::FindUnexpired>(answer::find_unexpired)
         .query::<rpc::keys::LocateKey>(answer::locate_key)
         .query::<rpc::ListTopics>(answer::list_topics)

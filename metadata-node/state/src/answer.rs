@@ -14,6 +14,7 @@ use carnax_rpc::{
     PartitionNotice, PlannedSlice, SegmentOutcome, TopicDescription, TopicPage, UnitOutcome, audit_topic_id,
 };
 
+mod agenda;
 mod audit;
 mod check;
 mod compact;
@@ -49,12 +50,13 @@ mod wakeup;
 mod work;
 
 pub use crate::cluster::node::Node;
+pub use agenda::Agenda;
 pub use audit::{audit_state, missing_audit_topic};
 pub use check::check_command;
 pub use compact::planner::{CompactionPlanner, plan_compaction};
 pub use due::{DueJob, DueWork, NextJob, describe_job, describe_maintenance, due_jobs, next_job};
 pub use due_object::ObjectTopics;
-pub use fetch::{plan_fetch, plan_fetches};
+pub use fetch::{plan_fetch, plan_fetches, read_inline_slices};
 pub use flush::{FlushPlan, is_flush_due, plan_flush};
 pub use group::classic::{
     ClassicJoinStatus, GroupPhaseTimeout, classic_assignment, classic_heartbeat, classic_join_status,

@@ -28,7 +28,7 @@ messages! {
     TransferLeadership, MembershipChanged, TakeJob, JobTaken, ReportJob, JobReported, FindOrphans,
     Orphans, PlanMerge, MergePlan, ReplaceSlices, SlicesReplaced, PlanCompaction, CompactionPlan,
     FinishCompaction, CompactionFinished, PlanPage, PagePlan, ReplaceByPage, PageReplaced, FindDead,
-    EraseKeys, ErasurePlan, ReportErasure, ListErasures, ErasureList,
+    EraseKeys, ErasurePlan, ReportErasure, ListErasures, ErasureList, ReadInlineSlices, InlineBytes,
     DeadObjects, ForgetDead, DeadForgotten, ListManifests, ManifestList, ListDead, DeadList,
     ListPages, PageList, DescribeMaintenance, MaintenanceDescription, PutWakeup, DeleteWakeup,
     DeletedWakeup, ListWakeups, WakeupList, WakeupDescription, JoinClassicGroup, ClassicJoin,

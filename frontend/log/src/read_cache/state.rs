@@ -9,6 +9,7 @@ use futures::future::{Shared, WeakShared};
 
 use super::buffers::Buffers;
 use super::entries::{CacheKey, Entries, Piece, Purpose};
+use super::inline::PendingSlice;
 use super::{BLOCK_BYTES, CachedObject, GET_BLOCKS_MAX, ReadFuture, ReaderKind};
 
 #[derive(Default)]
@@ -23,6 +24,8 @@ pub(super) struct State {
     gets: u64,
     /// Ranges that are being read.
     pub(super) exact_gets: BTreeMap<CacheKey, WeakShared<ReadFuture>>,
+    /// Inline slices that are being read.
+    pub(super) inline_reads: BTreeMap<CacheKey, PendingSlice>,
 }
 
 struct ReadingBlock {
