@@ -89,7 +89,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::DescribeProgress => describe_progress,
         rpc::DescribeName => describe_name,
         rpc::ListFrontends => list_frontends,
-        rpc::ExchangeNotices => exchange_notices,
+        rpc::ExchangeNotices => notices,
         rpc::TakeJob => take_job,
         rpc::FindOrphans => find_orphans,
         rpc::FindOrphanTables => find_orphan_tables,

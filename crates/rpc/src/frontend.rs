@@ -40,17 +40,17 @@ pub struct LiveFrontend {
     pub zone: Option<String>,
 }
 
-/// Reports notices, and returns those of all frontends. Served by the leader, which keeps the latest ones for a few minutes.
+/// Returns the notices for the operator. Served by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExchangeNotices {
-    /// Each has the form `finding: advice`. Empty to only ask.
+    /// It is ignored, but a leader of release 0.7 requires it.
     pub notices: Vec<String>,
 }
 
 /// The reply to [`ExchangeNotices`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontendNotices {
-    /// Sorted, each once.
+    /// Each has the form `finding: advice`.
     pub notices: Vec<String>,
 }
 

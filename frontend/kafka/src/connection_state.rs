@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use carnax_core::name::TransactionalId;
+use carnax_frontend_log::append::Writer;
 use tokio_util::sync::CancellationToken;
 
 use super::awaited_offsets::AwaitedOffsets;
@@ -11,7 +12,6 @@ use super::contention::Contention;
 use super::deferred_close::DeferredClose;
 use super::incoming::Incoming;
 use super::predecessors::Predecessors;
-use super::request_window::RequestWindow;
 use super::throttle::AppendThrottle;
 use super::transaction_numbers::TransactionNumbers;
 
@@ -31,7 +31,7 @@ pub(crate) struct ConnectionState {
     pub(crate) contention: Contention,
     pub(crate) deferred_close: DeferredClose,
     pub(crate) predecessors: Predecessors,
-    pub(crate) request_window: RequestWindow,
+    pub(crate) writer: Writer,
     pub(crate) transaction_numbers: TransactionNumbers,
     /// The id of the first transactional append. Appends that wait to be read are taken to have it too.
     pub(crate) transactional_id: OnceLock<TransactionalId>,
@@ -50,7 +50,7 @@ impl ConnectionState {
             contention: Contention::default(),
             deferred_close: DeferredClose::default(),
             predecessors: Predecessors::default(),
-            request_window: RequestWindow::default(),
+            writer: Writer::default(),
             transaction_numbers: TransactionNumbers::default(),
             transactional_id: OnceLock::new(),
         }

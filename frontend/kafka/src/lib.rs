@@ -38,7 +38,6 @@ mod lanes;
 mod memory;
 mod predecessors;
 mod reply;
-mod request_window;
 mod response_spacing;
 mod server;
 mod session;

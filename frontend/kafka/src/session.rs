@@ -324,13 +324,7 @@ impl Session {
         }
 
         let expects_response = request.acks != 0;
-        let arrived = tokio::time::Instant::now();
-        let sender = produce::Sender {
-            connection: Arc::clone(&self.state),
-            peer: self.peer,
-            arrived,
-            request: self.state.request_window.begin_request(expects_response, arrived),
-        };
+        let sender = produce::Sender { connection: Arc::clone(&self.state), peer: self.peer };
         let is_misplaced = |append: &PartitionAppend| self.lanes.refuses(&self.server, &self.client, append);
         let submitting = Box::pin(produce::submit(
             &self.server,

@@ -7,8 +7,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
 use carnax_rpc::{
-    AlterTopic, ExchangeNotices, FeedNotice, FrontendHealth, ReportFrontend, TopicRef, WatchPartitions,
-    WatchedSubject,
+    AlterTopic, FeedNotice, FrontendHealth, ReportFrontend, TopicRef, WatchPartitions, WatchedSubject,
 };
 use carnax_test_support::{finish, simulate};
 use futures::{FutureExt as _, Stream, StreamExt};
@@ -161,11 +160,6 @@ fn an_isolated_node_ends_its_feeds_and_accepts_no_reports_of_frontends() {
         };
         cluster.call(report(1)).await.unwrap();
         assert_eq!(cluster.call(report(2)).await.unwrap().others_work, Some(true));
-        cluster.call(ExchangeNotices { notices: vec!["slow: batch".to_owned()] }).await.unwrap();
-        assert_eq!(
-            cluster.call(ExchangeNotices { notices: Vec::new() }).await.unwrap().notices,
-            ["slow: batch"]
-        );
 
         let leader = cluster.leader().await;
         let node = cluster.channel(leader);

@@ -14,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::acknowledge::Appended;
 use super::topic_batch_builder::RoutedRecord;
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
+use super::writer::{Batching, PendingRequest};
 
 /// Upper bound of the bytes that a batch adds to the footer of an object.
 pub(super) const BATCH_FOOTER_BYTES: u64 = 61;
@@ -28,18 +29,7 @@ pub struct Submission {
     pub memory: Arc<OwnedSemaphorePermit>,
     pub token: Option<TokenId>,
     pub cause: Cause,
-    pub(crate) sending: Sending,
-}
-
-/// Whether slow responses would lower the throughput of a writer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sending {
-    /// It may wait for this response before it sends more.
-    Waits,
-    /// It has sent this before its earlier responses, but may have only a few requests in flight, and then waits.
-    Overlaps,
-    /// It has shown that it keeps sending.
-    Continues,
+    pub(crate) request: PendingRequest,
 }
 
 /// Submissions in order, which share a segment if they fit into one.
@@ -61,6 +51,16 @@ impl Content {
             Self::Unit(unit) => unit.batches(),
             Self::Shared(_) => 0,
         }
+    }
+
+    /// The batches that the client has built. Records that arrived as JSON have none.
+    pub(super) fn batching(&self) -> Batching {
+        let mut batching = Batching::default();
+        if let Self::Unit(unit) = self {
+            let parts = unit.parts.iter().filter(|part| !part.encoded_by_frontend);
+            parts.flat_map(|part| &part.batches).for_each(|batch| batching.add(batch, batch.bytes().len()));
+        }
+        batching
     }
 
     /// Whether all topics with records have `append.durability=quorum`.

@@ -19,7 +19,6 @@ pub(super) struct Frontends {
     is_enabled: AtomicBool,
     live: Mutex<BTreeMap<u64, LiveFrontend>>,
     working: Mutex<BTreeSet<u64>>,
-    notices: Mutex<BTreeSet<String>>,
     ranks: Mutex<Option<u32>>,
     last_load: AtomicU64,
     /// By feature, once a test has asked for them.
@@ -102,12 +101,7 @@ impl Frontends {
 }
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
-    router.unary(handler(inner, Inner::report_frontend)).unary(handler(
-        inner,
-        |inner: &Inner, request: &ExchangeNotices| {
-            let mut notices = inner.frontends.notices.lock().unwrap();
-            notices.extend(request.notices.iter().cloned());
-            Ok(FrontendNotices { notices: notices.iter().cloned().collect() })
-        },
-    ))
+    router
+        .unary(handler(inner, Inner::report_frontend))
+        .unary(handler(inner, |_: &Inner, _: &ExchangeNotices| Ok(FrontendNotices { notices: Vec::new() })))
 }

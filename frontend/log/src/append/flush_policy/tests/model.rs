@@ -1,0 +1,147 @@
+//! A model of clients that append through one frontend, whose uploads take 25 to 45 ms, and one in 30 takes 150 ms.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proptest::prelude::Rng;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use tokio::time::Instant;
+
+use crate::append::accumulate::SegmentSummary;
+use crate::append::flush_policy::{Close, EarlierUploads, FlushPolicy};
+use crate::append::writer::window::Window;
+
+pub(super) const SECONDS: u64 = 30;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Client {
+    /// Keeps `size` requests in flight. The successors of a segment's requests arrive over a few milliseconds.
+    Window { size: u64, pause_ms: u64, bytes: u64, can_grow: bool },
+    /// A loop that ends.
+    Burst { appends: u64 },
+    /// Independent requests.
+    Random { per_second: u64 },
+    /// Requests from a timer.
+    Periodic { per_second: u64 },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    pub(super) uploads: u64,
+    pub(super) appends: u64,
+    pub(super) bytes: u64,
+    /// The longest time for which a segment was open.
+    pub(super) longest_wait: Duration,
+}
+
+struct Sender {
+    client: Client,
+    window: Window,
+    /// The times of its next requests, in milliseconds.
+    due: Vec<u64>,
+    sent: u64,
+}
+
+#[derive(Default)]
+struct Segment {
+    summary: SegmentSummary,
+    /// The position of each append's sender, and whether it was blocked.
+    appends: Vec<(usize, bool)>,
+    uploaded_at: u64,
+}
+
+impl Client {
+    pub(super) fn closed_loop(size: u64) -> Self {
+        Self::Window { size, pause_ms: 1, bytes: 1_000, can_grow: false }
+    }
+}
+
+impl Sender {
+    fn new(client: Client) -> Self {
+        let due = match client {
+            Client::Window { size, .. } => (0..size).map(|_| 0).collect(),
+            Client::Burst { .. } => vec![0],
+            Client::Random { .. } | Client::Periodic { .. } => Vec::new(),
+        };
+        Self { client, window: Window::default(), due, sent: 0 }
+    }
+
+    /// The number of requests that it sends in this millisecond.
+    fn send(&mut self, millis: u64, rng: &mut TestRng) -> usize {
+        match self.client {
+            Client::Random { per_second } => (0..2).filter(|_| rng.next_u64() % 2_000 < per_second).count(),
+            Client::Periodic { per_second } => usize::from(millis.is_multiple_of(1_000 / per_second)),
+            Client::Window { .. } | Client::Burst { .. } => {
+                self.due.extract_if(.., |due| *due <= millis).count()
+            }
+        }
+    }
+
+    fn receive_response(&mut self, millis: u64, rng: &mut TestRng) {
+        match self.client {
+            Client::Window { pause_ms, .. } => self.due.push(millis + pause_ms + rng.next_u64() % 3),
+            Client::Burst { appends } if self.sent < appends => self.due.push(millis + 1),
+            _ => {}
+        }
+    }
+}
+
+/// Runs the clients for [`SECONDS`].
+pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Outcome {
+    let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+    let mut senders: Vec<_> = clients.iter().copied().map(Sender::new).collect();
+    let start = Instant::now();
+    let mut open = Segment::default();
+    let mut uploading: VecDeque<Segment> = VecDeque::new();
+    let mut outcome = Outcome::default();
+
+    for millis in 0..SECONDS * 1_000 {
+        let now = Duration::from_millis(millis);
+        while let Some(segment) = uploading.pop_front_if(|segment| segment.uploaded_at <= millis) {
+            policy.blocked_acknowledged(
+                now,
+                segment.appends.iter().filter(|(_, is_blocked)| *is_blocked).count(),
+            );
+            for (position, _) in segment.appends {
+                senders[position].window.answer(start + now);
+                senders[position].receive_response(millis, &mut rng);
+            }
+        }
+
+        for (position, sender) in senders.iter_mut().enumerate() {
+            let (bytes, can_grow) = match sender.client {
+                Client::Window { bytes, can_grow, .. } => (bytes, can_grow),
+                _ => (100, false),
+            };
+            for _ in 0..sender.send(millis, &mut rng) {
+                sender.sent += 1;
+                let is_blocked = sender.window.add(start + now, can_grow);
+                if is_blocked {
+                    policy.blocked_arrived(now);
+                }
+                if open.appends.is_empty() {
+                    open.summary.opened_at = now;
+                }
+                open.summary.bytes += bytes;
+                open.summary.is_blocked |= is_blocked;
+                open.appends.push((position, is_blocked));
+            }
+        }
+
+        let earlier = EarlierUploads { unacknowledged: uploading.len(), has_free_slot: true };
+        if open.appends.is_empty() || policy.close_upload(now, &open.summary, earlier) != Close::Now {
+            continue;
+        }
+        policy.pay_upload(now, policy.tariff(&open.summary), open.summary.bytes);
+
+        outcome.uploads += 1;
+        outcome.appends += open.appends.len() as u64;
+        outcome.bytes += open.summary.bytes;
+        outcome.longest_wait = outcome.longest_wait.max(now - open.summary.opened_at);
+
+        open.uploaded_at =
+            millis + if rng.next_u64().is_multiple_of(30) { 150 } else { 25 + rng.next_u64() % 21 };
+        uploading.push_back(std::mem::take(&mut open));
+    }
+    outcome
+}
