@@ -1,6 +1,5 @@
 """The workloads. Each runs on one system, checks the stored records, and returns its figures."""
 
-import contextlib
 import dataclasses
 import pathlib
 import re
@@ -104,10 +103,8 @@ class PerfTest:
         topic = system.create_topic(self.partitions)
         arguments = ["--topic", topic, "--num-records", 10**9, "--record-size", RECORD_BYTES, "--throughput", -1]
         arguments += ["--producer-props", f"bootstrap.servers={system.bootstrap_servers}", *self.settings]
-        with contextlib.ExitStack() as stack:
-            with system.without_savings():
-                client = stack.enter_context(started(system, options.tool("kafka-producer-perf-test"), *arguments))
-                wait_for_first_record(system, client, topic)
+        with started(system, options.tool("kafka-producer-perf-test"), *arguments) as client:
+            wait_for_first_record(system, client, topic)
             result, _ = measure_producer(system, options, topic)
             client.running()
 
@@ -137,10 +134,8 @@ class Producers:
         else:
             command = [*java(options.jars, "Producers"), topic, self.count, self.rate, log, f"bootstrap.servers={servers}", *self.settings]
 
-        with contextlib.ExitStack() as stack:
-            with system.without_savings():
-                client = stack.enter_context(started(system, *map(str, command), with_pipes=True))
-                wait_for_first_record(system, client, topic)
+        with started(system, *map(str, command), with_pipes=True) as client:
+            wait_for_first_record(system, client, topic)
             result, window = measure_producer(system, options, topic)
             output, _ = client.running().communicate("stop\n", DEADLINE_SECONDS)
         assert output, client.failure()
@@ -205,12 +200,9 @@ class Streams:
         command = [*java(options.jars, "Copy"), source, destination, f"bootstrap.servers={system.bootstrap_servers}", f"application.id={source}"]
         command += [f"state.dir={system.folder}/streams", "processing.guarantee=exactly_once_v2", *self.settings]
 
-        with contextlib.ExitStack() as stack:
-            with system.without_savings():
-                client = stack.enter_context(started(system, *command))
-                wait_for("start of Streams", lambda: client.running() and "copying" in client.log.read_text(), pause_seconds=0.02)
-                meter = Meter(system)
-            result = measure_copy(meter, options, destination, backlog, self.record_bytes)
+        with started(system, *command) as client:
+            wait_for("start of Streams", lambda: client.running() and "copying" in client.log.read_text(), pause_seconds=0.02)
+            result = measure_copy(Meter(system), options, destination, backlog, self.record_bytes)
 
         if fenced := client.log.read_text().count("Detected that the thread is being fenced"):
             result.remarks.append(f"times fenced: {fenced}")
@@ -231,12 +223,9 @@ def mirror_maker(system: System, options: Options) -> Result:
     settings[f"{alias}->a.emit.heartbeats.enabled"] = "false"
     file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
 
-    with contextlib.ExitStack() as stack:
-        with system.without_savings():
-            client = stack.enter_context(started(system, options.tool("connect-mirror-maker"), file))
-            wait_for_first_record(system, client, destination)
-            meter = Meter(system)
-        return measure_copy(meter, options, destination, backlog, RECORD_BYTES)
+    with started(system, options.tool("connect-mirror-maker"), file) as client:
+        wait_for_first_record(system, client, destination)
+        return measure_copy(Meter(system), options, destination, backlog, RECORD_BYTES)
 
 
 WORKLOADS: dict[str, Workload] = {
