@@ -83,11 +83,19 @@ pub(super) enum Close {
     Later,
 }
 
-/// The rate at which an upload was paid.
+/// The rate at which an upload is paid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tariff {
     Shared,
     Blocked,
+}
+
+impl Tariff {
+    pub(super) fn from_segment(segment: &SegmentSummary) -> Self {
+        // These appends would be inline if they were smaller, so they must not wait longer than those of a blocked writer.
+        let has_large_awaited = segment.awaited_bytes > INLINE_BYTES_MAX;
+        if segment.is_blocked || has_large_awaited { Self::Blocked } else { Self::Shared }
+    }
 }
 
 impl FlushPolicy {
@@ -134,7 +142,7 @@ impl FlushPolicy {
 
     /// The time from which the PUT budget pays for a segment.
     pub(super) fn paid_at(&self, segment: &SegmentSummary) -> Duration {
-        self.puts.available_at(self.price(self.tariff(segment), segment.bytes))
+        self.puts.available_at(self.price(Tariff::from_segment(segment), segment.bytes))
     }
 
     /// The time until which a segment collects appends even if it is paid for.
@@ -156,13 +164,6 @@ impl FlushPolicy {
             (0, _) => self.returning_until.min(latest),
             _ => latest,
         }
-    }
-
-    /// The rate at which a segment is paid.
-    pub(super) fn tariff(&self, segment: &SegmentSummary) -> Tariff {
-        // These appends would be inline if they were smaller, so they must not wait longer than those of a blocked writer.
-        let has_large_awaited = self.inline_rate.is_none() && segment.awaited_bytes > INLINE_BYTES_MAX;
-        if segment.is_blocked || has_large_awaited { Tariff::Blocked } else { Tariff::Shared }
     }
 
     fn price(&self, tariff: Tariff, bytes: u64) -> Duration {

@@ -166,7 +166,7 @@ impl OpenSegments {
         if kind == Kind::Upload {
             segment.note_budget_wait(self.policy.paid_at(&summary).min(now));
         }
-        let tariff = self.policy.tariff(&summary);
+        let tariff = Tariff::from_segment(&summary);
         self.policy.pay_upload(now, tariff, summary.bytes);
         if tariff == Tariff::Blocked {
             self.context.metrics.blocked_uploads.inc();

@@ -8,7 +8,7 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 use tokio::time::Instant;
 
 use crate::append::accumulate::SegmentSummary;
-use crate::append::flush_policy::{Close, EarlierUploads, FlushPolicy};
+use crate::append::flush_policy::{Close, EarlierUploads, FlushPolicy, Tariff};
 use crate::append::writer::window::Window;
 
 pub(super) const SECONDS: u64 = 30;
@@ -132,7 +132,7 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
         if open.appends.is_empty() || policy.close_upload(now, &open.summary, earlier) != Close::Now {
             continue;
         }
-        policy.pay_upload(now, policy.tariff(&open.summary), open.summary.bytes);
+        policy.pay_upload(now, Tariff::from_segment(&open.summary), open.summary.bytes);
 
         outcome.uploads += 1;
         outcome.appends += open.appends.len() as u64;
