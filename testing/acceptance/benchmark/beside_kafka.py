@@ -23,9 +23,9 @@ STORE = "carnax-s3-test-server"
 COLUMNS = ["MB/s", "seconds", "p50 ms", "p99 ms", "cores", "CPU s/GB", "MiB", "PUT/s", "% inline", "% merged", "$ requests", "$ servers", "$ clients"]
 # Workload and figure. The baseline is Kafka, except for `merges`, where it is the first folder of programs.
 RATIOS = [("full-speed", "MB/s"), ("steady", "p99 ms"), ("steady", "cores"), ("streams", "seconds"), ("streams-1kB", "seconds")]
-RATIOS += [("mirror-maker", "MB/s"), ("consumer", "MB/s"), ("large-batches", "MB/s"), ("merges", "CPU s/GB")]
+RATIOS += [("mirror-maker", "MB/s"), ("consumer", "MB/s"), ("consumer-small-batches", "MB/s"), ("large-batches", "MB/s"), ("merges", "CPU s/GB")]
 # The lowest acceptable ratios with `quorum`, by workload.
-QUORUM_TARGETS = {"full-speed": 2.5, "consumer": 1.2}
+QUORUM_TARGETS = {"full-speed": 2.5, "consumer": 1.2, "consumer-small-batches": 1.2}
 
 
 class Comparison:

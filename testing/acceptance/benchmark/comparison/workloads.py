@@ -1,6 +1,7 @@
 """The workloads. Each runs on one system, checks the stored records, and returns its figures."""
 
 import dataclasses
+import functools
 import pathlib
 import re
 import sys
@@ -18,6 +19,8 @@ from traffic import Window
 RECORD_BYTES = 1_000
 BACKLOG_PARTITIONS = 6
 LARGE_BATCHES = ("batch.size=1000000", "linger.ms=50")
+# The settings with which librdkafka has as little in flight as a default Java producer.
+SMALL_BATCHES = {"batch.size": 16_384, "max.in.flight": 5}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -152,10 +155,12 @@ class Producers:
         return result
 
 
-def consumer_perf_test(system: System, options: Options) -> Result:
+def consumer_perf_test(system: System, options: Options, fill_settings: dict[str, int] | None = None) -> Result:
     """kafka-consumer-perf-test on five times the backlog. The time excludes joining the group."""
     topic, records = system.create_topic(BACKLOG_PARTITIONS), 5 * options.backlog_bytes // RECORD_BYTES
-    fill(system, topic, records, RECORD_BYTES)
+    filling = Meter(system)
+    fill(system, topic, records, RECORD_BYTES, fill_settings)
+    written = filling.result(records * RECORD_BYTES).figures
 
     meter = Meter(system)
     arguments = ["--bootstrap-server", system.bootstrap_servers, "--topic", topic, "--messages", records, "--timeout", int(options.deadline * 1_000)]
@@ -170,6 +175,8 @@ def consumer_perf_test(system: System, options: Options) -> Result:
     result = meter.result(0, records * RECORD_BYTES, int(columns["fetch.time.ms"]) / 1_000)
     # The CPU time includes the start of the tool.
     del result.figures["cores"]
+    if "% inline" in written:
+        result.figures["% inline"] = written["% inline"]
     return result
 
 
@@ -234,6 +241,7 @@ WORKLOADS: dict[str, Workload] = {
     "librdkafka": Producers(rate=1_000, is_librdkafka=True),
     "large-batches": PerfTest(12, LARGE_BATCHES),
     "consumer": consumer_perf_test,
+    "consumer-small-batches": functools.partial(consumer_perf_test, fill_settings=SMALL_BATCHES),
     "streams": Streams(10_000),
     "streams-1kB": Streams(RECORD_BYTES, ("commit.interval.ms=1000",)),
     "mirror-maker": mirror_maker,
