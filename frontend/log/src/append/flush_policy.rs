@@ -83,6 +83,13 @@ pub(super) enum Close {
     Later,
 }
 
+/// Where a closed segment is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Destination {
+    ObjectStore,
+    Inline,
+}
+
 /// The rate at which an upload is paid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tariff {
@@ -178,6 +185,12 @@ impl FlushPolicy {
     /// Pays for an upload. A full or refused segment is uploaded even if the tokens do not suffice.
     pub(super) fn pay_upload(&mut self, now: Duration, tariff: Tariff, bytes: u64) {
         self.puts.take(now, self.price(tariff, bytes));
+
+        // Requests from a timer look like a loop while responses are fast. With a full bucket, they would stay fast after a
+        // slow upload has shown the difference.
+        if tariff == Tariff::Blocked {
+            self.puts.limit(now, self.shared_price);
+        }
     }
 
     /// Notes that appends of blocked writers were acknowledged after an upload, so that their successors share a segment.

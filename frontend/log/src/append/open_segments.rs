@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::accumulate::{ClosedSegment, OpenSegment};
 use super::context::AppendContext;
-use super::flush_policy::{Close, FREE_BYTES, FlushPolicy, INLINE_BYTES_MAX, Tariff};
+use super::flush_policy::{Close, Destination, FREE_BYTES, FlushPolicy, INLINE_BYTES_MAX, Tariff};
 use super::segment_queue::SegmentQueue;
 use super::subjects::Subjects;
 use super::submission::Submission;
@@ -25,13 +25,6 @@ pub(super) struct OpenSegments {
     segments: [OpenSegment; 3],
     /// The segments that were closed since they were last taken, in the order of closing.
     closed: VecDeque<(ClosedSegment, Destination)>,
-}
-
-/// Where a closed segment is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Destination {
-    ObjectStore,
-    Inline,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,26 +13,16 @@ use carnax_core::offset::ByteRange;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_rpc::{INLINE_READ_BYTES_MAX, INLINE_READ_SLICES_MAX, ReadInlineSlices, SliceRef};
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared, WeakShared};
+use futures::future::Shared;
 
 use super::entries::{CacheKey, Piece, Purpose, RANGE_OVERHEAD_BYTES};
-use super::state::State;
+use super::state::{CallFuture, PendingSlice, State};
 use super::{Buffers, ReadCache, ReadError, ReaderKind, in_memory};
-
-/// Returns the bytes of each slice of a call; none for a slice that is gone.
-type CallFuture = BoxFuture<'static, Result<Arc<[Option<Bytes>]>, ReadError>>;
 
 /// Calls that readers can join while this value exists. Each is sent when its first reader needs it.
 #[must_use = "dropping it cancels the calls"]
 pub(crate) struct PreparedCalls {
     _calls: Vec<Shared<CallFuture>>,
-}
-
-/// The call that reads a slice.
-pub(super) struct PendingSlice {
-    call: WeakShared<CallFuture>,
-    /// The position of the slice in the call.
-    index: usize,
 }
 
 /// A call to a metadata node. When it ends, also by cancellation, no further reader can join it.

@@ -44,7 +44,7 @@ async fn an_http_loop_never_waits_for_the_default_budget() {
     for round in 0..ROUNDS {
         assert!(!has_waited(&append(&frontend).await), "round {round}");
     }
-    assert_eq!(frontend.metric("blocked_uploads_total").await, ROUNDS - 3);
+    assert_eq!(frontend.metric("blocked_uploads_total").await, ROUNDS - 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,7 +58,8 @@ async fn a_caller_with_pauses_and_a_loop_with_an_explicit_rate_learn_that_they_w
 
         let last = append(&frontend).await;
         assert!(has_waited(&last) && last.header("server-timing").contains("--puts-per-second"));
-        assert!(frontend.metric("put_budget_wait_seconds_sum").await > 0);
+        let without_wait = frontend.metric("put_budget_wait_seconds_bucket{le=\"0.0005\"}").await;
+        assert!(without_wait < ROUNDS / 2, "{without_wait}");
     }
 }
 

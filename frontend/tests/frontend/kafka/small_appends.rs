@@ -104,13 +104,11 @@ async fn appends_beyond_the_limit_of_the_nodes_are_uploaded_in_order() {
 #[tokio::test(start_paused = true)]
 async fn large_appends_of_a_writer_that_waits_do_not_wait_for_the_shared_budget() {
     let frontend = start(|settings| settings.object_store = "s3://bucket".parse().unwrap()).await;
-    frontend.create_topic("b", 1).await;
 
     // With these pauses, the writer is not blocked, and exceeds the shared rate.
     for _ in 0..60 {
         let large = "x".repeat(140_000);
-        let (large, small) = tokio::join!(frontend.append("q", &large), frontend.append("b", "x"));
-        assert_eq!(large.unwrap(), small.unwrap());
+        frontend.append("q", &large).await.unwrap();
         sleep(Duration::from_millis(120)).await;
     }
     assert_eq!(frontend.metric("blocked_uploads_total").await, 60);

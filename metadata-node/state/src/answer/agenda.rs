@@ -20,9 +20,9 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 use self::due_time::{ClusterInputs, NEVER, due_time, has_same_inputs};
-use super::merge::due_retention_among;
 use super::page::pages_to_page_in_among;
 use super::partitions::copied_partitions;
+use super::retention::due_retention_among;
 use crate::State;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::{PartitionRef, Topic};

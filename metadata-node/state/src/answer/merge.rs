@@ -8,6 +8,7 @@
 //! Design: `docs/dev/design/merges.md`.
 
 mod claims;
+pub(super) mod earliest;
 mod erasure;
 mod expiry;
 mod growth;
@@ -35,15 +36,12 @@ use self::plan_size::{PlanSize, RequestedSizes};
 use self::round::{Round, RoundSegments};
 pub(super) use self::run::Run;
 use self::search::RunSearch;
-pub(super) use self::search::earliest_run;
 use self::waiting::WaitingRuns;
 use super::agenda::Agenda;
 use super::compact::planner::CompactionPlanner;
 use crate::State;
-use crate::log::segment::{Moment, SegmentNumber};
-use crate::log::topic::PartitionRef;
+use crate::log::segment::SegmentNumber;
 use crate::maintenance::job::MERGE_WORKERS_MAX;
-use crate::maintenance::retention;
 
 /// Plans merges, and remembers the plans that workers are executing. It is not replicated: after a change of the leader,
 /// two workers may get the same slices once.
@@ -298,25 +296,4 @@ pub fn plan_merge(state: &State, request: &PlanMerge, now: Timestamp) -> Result<
 fn log_start_in(run: &Run<'_>) -> Option<(TopicPartition, Offset)> {
     let log_start = run.topic.partition(run.on.partition).ok()?.log_start;
     (run.slices.first()?.base < log_start).then_some((run.on, log_start))
-}
-
-/// Partitions whose log start retention would move, at most `limit`. Visits all partitions, unlike an [`Agenda`].
-pub fn due_retention(state: &State, now: Timestamp, limit: usize) -> Vec<TopicPartition> {
-    due_retention_among(state, state.topics.partition_refs(), now, limit)
-}
-
-pub(super) fn due_retention_among<'a>(
-    state: &State,
-    partitions: impl Iterator<Item = PartitionRef<'a>>,
-    now: Timestamp,
-    limit: usize,
-) -> Vec<TopicPartition> {
-    let level = state.served_level();
-    let at = Moment { index: state.applied, time: state.deletion_time(now), level };
-    let due = partitions.filter(|partition| {
-        let holds = || state.groups.queues.holds(&state.topics, at, partition.on);
-        partition.topic.deletion.is_none()
-            && retention::log_start(*partition, &state.segments, &state.tables, holds, at, &mut 1).is_some()
-    });
-    due.map(|partition| partition.on).take(limit).collect()
 }

@@ -44,28 +44,21 @@ fn blocked_writers_share_their_uploads() {
 }
 
 #[test]
-fn writers_that_are_not_blocked_share_four_uploads_per_second() {
+fn writers_that_are_not_blocked_share_four_uploads_per_second_also_after_a_blocked_one() {
     let growing = Client::Window { size: 5, pause_ms: 1, bytes: 100, can_grow: true };
     let pausing = Client::Window { size: 1, pause_ms: 150, bytes: 100, can_grow: false };
     let mut loads = vec![vec![growing], vec![pausing; 20], vec![Client::Random { per_second: 1 }; 200]];
-    for per_second in [5, 10, 25, 100, 1_000] {
+    for per_second in [5, 10, 15, 20, 25, 100, 1_000] {
         loads.push(vec![Client::Random { per_second }]);
         loads.push(vec![Client::Periodic { per_second }]);
     }
 
-    for clients in loads {
-        // A few independent requests look like a loop by chance.
-        let outcome = with_defaults(&clients);
-        assert!(outcome.uploads <= 5 * SECONDS, "{:?}: {outcome:?}", clients[0]);
-    }
-}
-
-#[test]
-fn steady_writers_return_to_the_shared_rate_when_a_blocked_one_ends() {
-    for per_second in [10, 25, 100, 1_000] {
-        for steady in [Client::Random { per_second }, Client::Periodic { per_second }] {
-            let outcome = with_defaults(&[Client::Burst { appends: 100 }, steady]);
-            assert!(outcome.uploads <= 100 + 6 * SECONDS, "{steady:?}: {outcome:?}");
+    for mut clients in loads {
+        let alone = with_defaults(&clients);
+        clients.push(Client::Burst { appends: 100 });
+        for outcome in [alone, with_defaults(&clients)] {
+            // A few independent requests look like a loop by chance.
+            assert!(outcome.late_uploads <= 4 * SECONDS / 2 + 3, "{:?}: {outcome:?}", clients[0]);
         }
     }
 }
@@ -75,7 +68,7 @@ fn any_client() -> impl Strategy<Value = Client> {
     prop_oneof![
         (1..20_u64, 0..120_u64, bytes, any::<bool>())
             .prop_map(|(size, pause_ms, bytes, can_grow)| Client::Window { size, pause_ms, bytes, can_grow }),
-        (1..500_u64).prop_map(|per_second| Client::Random { per_second }),
+        (1..500_u32).prop_map(|per_second| Client::Random { per_second }),
         (1..200_u64).prop_map(|appends| Client::Burst { appends }),
     ]
 }

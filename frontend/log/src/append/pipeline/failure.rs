@@ -5,8 +5,8 @@ use carnax_core::problem::Problem;
 
 use super::AppendPipeline;
 use crate::append::acknowledge::UnitAck;
+use crate::append::flush_policy::Destination;
 use crate::append::in_flight::{InFlightSegment, Stage};
-use crate::append::open_segments::Destination;
 use crate::append::subjects::Subjects;
 
 /// Decides which appends fail, in their order.

@@ -81,15 +81,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_loop_is_found_over_several_topics_and_beside_other_requests() {
         let callers = HttpCallers::default();
-        let in_turn = ["a", "b", "c", "d"].map(|topic| begin(&callers, "in turn", topic).is_blocked);
-        assert_eq!(in_turn, [false, false, false, true]);
+        let in_turn = ["a", "b", "c", "d", "e"].map(|topic| begin(&callers, "in turn", topic).is_blocked);
+        assert_eq!(in_turn, [false, false, false, false, true]);
 
         let mut others = Vec::new();
-        let beside = [(); 4].map(|()| {
+        let beside = [(); 5].map(|()| {
             others.push(begin(&callers, "beside", "other"));
             begin(&callers, "beside", "a").is_blocked
         });
-        assert_eq!(beside, [false, false, false, true]);
+        assert_eq!(beside, [false, false, false, false, true]);
         assert!(!others.iter().any(|request| request.is_blocked));
     }
 
@@ -98,7 +98,7 @@ mod tests {
         let callers = HttpCallers::default();
         for number in 0..2 * WRITERS_MAX {
             begin(&callers, &number.to_string(), "a");
-            assert_eq!(begin(&callers, "loop", "a").is_blocked, number >= 3);
+            assert_eq!(begin(&callers, "loop", "a").is_blocked, number >= 4);
         }
 
         let generations = callers.0.lock().unwrap();

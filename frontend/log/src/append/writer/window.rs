@@ -15,10 +15,10 @@ use super::Sending;
 
 /// The time after a response in which a request counts as its successor.
 const REFILL_TIME: Duration = Duration::from_millis(100);
-/// A writer is blocked once it has refilled its window this often. Independent requests do so once by chance.
-const REFILLS_MIN: usize = 3;
+/// A writer is blocked once it has refilled its window this often. Independent requests do so a few times by chance.
+const REFILLS_MIN: usize = 4;
 /// The refills that are remembered. It is more than twice the minimum, so that one late request changes nothing.
-const REFILLS_MAX: usize = 8;
+const REFILLS_MAX: usize = 10;
 /// How long a producer counts as one that keeps sending. One that shares uploads shows this again with each of them.
 const CONTINUES_TIME: Duration = Duration::from_secs(10);
 
@@ -28,7 +28,7 @@ pub(in crate::append) struct Window {
     in_flight: usize,
     /// The times of the recent responses without a successor, oldest first.
     responses: VecDeque<Instant>,
-    /// The number of recent requests that followed a response and could not grow. Any other request halves it.
+    /// The number of recent requests that followed a response and could not grow. Any other request at least halves it.
     successors: usize,
     continued_at: Option<Instant>,
 }
@@ -42,8 +42,14 @@ impl Window {
         self.in_flight += 1;
 
         let size = self.in_flight + self.responses.len();
-        self.successors =
-            if is_successor { (self.successors + 1).min(REFILLS_MAX * size) } else { self.successors / 2 };
+        self.successors = if is_successor {
+            (self.successors + 1).min(REFILLS_MAX * size)
+        } else if self.in_flight == 1 {
+            self.successors / 2
+        } else {
+            // The writer has not waited for its requests in flight, so a loop of single requests starts over.
+            self.successors.saturating_sub(REFILLS_MAX) / 2
+        };
         self.successors >= REFILLS_MIN * size
     }
 
@@ -76,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loop_is_blocked_from_its_fourth_request_and_through_one_long_pause() {
+    fn a_loop_is_blocked_from_its_fifth_request_and_through_one_long_pause() {
         let mut window = Window::default();
         let mut now = Instant::now();
         let mut send_after = |pause_ms: u64| {
@@ -86,7 +92,7 @@ mod tests {
             is_blocked
         };
 
-        assert_eq!([1; 4].map(&mut send_after), [false, false, false, true]);
+        assert_eq!([1; 5].map(&mut send_after), [false, false, false, false, true]);
         assert_eq!([100; 9].map(&mut send_after), [true; 9]);
         assert_eq!([500, 1, 101, 101].map(&mut send_after), [true, true, false, false]);
     }

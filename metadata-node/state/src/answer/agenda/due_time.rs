@@ -8,7 +8,7 @@ use carnax_rpc::ClusterSettings;
 
 use crate::State;
 use crate::answer::compact::earliest_compaction;
-use crate::answer::merge::earliest_run;
+use crate::answer::merge::earliest::earliest_run;
 use crate::answer::page::{oldest_if_many, page_slices};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;

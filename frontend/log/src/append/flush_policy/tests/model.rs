@@ -1,6 +1,7 @@
 //! A model of clients that append through one frontend, whose uploads take 25 to 45 ms, and one in 30 takes 150 ms.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::time::Duration;
 
 use proptest::prelude::Rng;
@@ -20,14 +21,16 @@ pub(super) enum Client {
     /// A loop that ends.
     Burst { appends: u64 },
     /// Independent requests.
-    Random { per_second: u64 },
+    Random { per_second: u32 },
     /// Requests from a timer.
-    Periodic { per_second: u64 },
+    Periodic { per_second: u32 },
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) uploads: u64,
+    /// The uploads in the second half of the run.
+    pub(super) late_uploads: u64,
     pub(super) appends: u64,
     pub(super) bytes: u64,
     /// The longest time for which a segment was open.
@@ -37,8 +40,6 @@ pub(super) struct Outcome {
 struct Sender {
     client: Client,
     window: Window,
-    /// The times of its next requests, in milliseconds.
-    due: Vec<u64>,
     sent: u64,
 }
 
@@ -57,31 +58,24 @@ impl Client {
 }
 
 impl Sender {
-    fn new(client: Client) -> Self {
-        let due = match client {
-            Client::Window { size, .. } => (0..size).map(|_| 0).collect(),
-            Client::Burst { .. } => vec![0],
-            Client::Random { .. } | Client::Periodic { .. } => Vec::new(),
-        };
-        Self { client, window: Window::default(), due, sent: 0 }
-    }
-
-    /// The number of requests that it sends in this millisecond.
-    fn send(&mut self, millis: u64, rng: &mut TestRng) -> usize {
+    /// The pause before the next request, if the client sends it without a response.
+    fn pause_after_request(&self, rng: &mut TestRng) -> Option<Duration> {
         match self.client {
-            Client::Random { per_second } => (0..2).filter(|_| rng.next_u64() % 2_000 < per_second).count(),
-            Client::Periodic { per_second } => usize::from(millis.is_multiple_of(1_000 / per_second)),
-            Client::Window { .. } | Client::Burst { .. } => {
-                self.due.extract_if(.., |due| *due <= millis).count()
+            Client::Random { per_second } => {
+                let uniform = (f64::from(rng.next_u32()) + 1.0) / (f64::from(u32::MAX) + 1.0);
+                Some(Duration::from_secs_f64(-uniform.ln() / f64::from(per_second)))
             }
+            Client::Periodic { per_second } => Some(Duration::from_secs(1) / per_second),
+            Client::Window { .. } | Client::Burst { .. } => None,
         }
     }
 
-    fn receive_response(&mut self, millis: u64, rng: &mut TestRng) {
+    /// The pause before the next request, if a response causes one.
+    fn pause_after_response(&self, rng: &mut TestRng) -> Option<Duration> {
         match self.client {
-            Client::Window { pause_ms, .. } => self.due.push(millis + pause_ms + rng.next_u64() % 3),
-            Client::Burst { appends } if self.sent < appends => self.due.push(millis + 1),
-            _ => {}
+            Client::Window { pause_ms, .. } => Some(Duration::from_millis(pause_ms + rng.next_u64() % 3)),
+            Client::Burst { appends } => (self.sent < appends).then_some(Duration::from_millis(1)),
+            Client::Random { .. } | Client::Periodic { .. } => None,
         }
     }
 }
@@ -89,7 +83,15 @@ impl Sender {
 /// Runs the clients for [`SECONDS`].
 pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Outcome {
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
-    let mut senders: Vec<_> = clients.iter().copied().map(Sender::new).collect();
+    let mut senders = Vec::new();
+    // The time of each request that is to be sent, and the position of its sender.
+    let mut due = BinaryHeap::new();
+    for (position, &client) in clients.iter().enumerate() {
+        let size = if let Client::Window { size, .. } = client { size } else { 1 };
+        due.extend((0..size).map(|_| Reverse((Duration::ZERO, position))));
+        senders.push(Sender { client, window: Window::default(), sent: 0 });
+    }
+
     let start = Instant::now();
     let mut open = Segment::default();
     let mut uploading: VecDeque<Segment> = VecDeque::new();
@@ -104,28 +106,32 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
             );
             for (position, _) in segment.appends {
                 senders[position].window.answer(start + now);
-                senders[position].receive_response(millis, &mut rng);
+                let pause = senders[position].pause_after_response(&mut rng);
+                due.extend(pause.map(|pause| Reverse((now + pause, position))));
             }
         }
 
-        for (position, sender) in senders.iter_mut().enumerate() {
+        while let Some(&Reverse((time, position))) = due.peek().filter(|next| next.0.0 <= now) {
+            let sender = &mut senders[position];
+            due.pop();
+            due.extend(sender.pause_after_request(&mut rng).map(|pause| Reverse((time + pause, position))));
+            sender.sent += 1;
+
             let (bytes, can_grow) = match sender.client {
                 Client::Window { bytes, can_grow, .. } => (bytes, can_grow),
                 _ => (100, false),
             };
-            for _ in 0..sender.send(millis, &mut rng) {
-                sender.sent += 1;
-                let is_blocked = sender.window.add(start + now, can_grow);
-                if is_blocked {
-                    policy.blocked_arrived(now);
-                }
-                if open.appends.is_empty() {
-                    open.summary.opened_at = now;
-                }
-                open.summary.bytes += bytes;
-                open.summary.is_blocked |= is_blocked;
-                open.appends.push((position, is_blocked));
+            let is_blocked = sender.window.add(start + now, can_grow);
+            if is_blocked {
+                policy.blocked_arrived(now);
             }
+
+            if open.appends.is_empty() {
+                open.summary.opened_at = now;
+            }
+            open.summary.bytes += bytes;
+            open.summary.is_blocked |= is_blocked;
+            open.appends.push((position, is_blocked));
         }
 
         let earlier = EarlierUploads { unacknowledged: uploading.len(), has_free_slot: true };
@@ -135,6 +141,7 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
         policy.pay_upload(now, Tariff::from_segment(&open.summary), open.summary.bytes);
 
         outcome.uploads += 1;
+        outcome.late_uploads += u64::from(now.as_secs() >= SECONDS / 2);
         outcome.appends += open.appends.len() as u64;
         outcome.bytes += open.summary.bytes;
         outcome.longest_wait = outcome.longest_wait.max(now - open.summary.opened_at);
