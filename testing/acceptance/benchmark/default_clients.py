@@ -68,7 +68,7 @@ def main() -> None:
     parser.add_argument("--store", type=pathlib.Path, help="carnax-s3-test-server, if it is not in that folder")
     arguments = parser.parse_args()
     programs = arguments.programs.resolve()
-    # More records than the burst of 2 MiB that a frontend allows for small appends.
+    # More records than the burst that a frontend allows for small appends.
     options = Options(installed("java") / "4.3", seconds=2, warm_up=0, records_min=3_000)
 
     failures = []

@@ -253,11 +253,11 @@ impl Accept {
         topic: Option<&Topic>,
     ) -> PendingRequest {
         let AppendRequest { caller, token, .. } = request;
-        let can_grow = content.batching().can_grow(self.context.clock.wall());
+        let growth = content.growth(self.context.clock.wall());
         let name = topic.map(|topic| &topic.name);
-        let pending = self.context.http_callers.begin_request(caller, token.as_ref(), name, can_grow);
+        let pending = self.context.http_callers.begin_request(caller, token.as_ref(), name, growth);
 
-        if let Some(topic) = topic.filter(|_| pending.is_blocked) {
+        if let Some(topic) = topic.filter(|_| pending.is_blocked()) {
             self.context.log_blocked_writer(topic, &caller.user_agent, caller.address);
         }
         pending

@@ -143,7 +143,7 @@ impl OpenSegment {
         if self.is_empty() {
             self.summary = SegmentSummary { opened_at: now, is_pipelined: true, ..SegmentSummary::default() };
         }
-        self.summary.is_blocked |= request.is_blocked;
+        self.summary.is_blocked |= request.is_blocked();
         self.summary.is_pipelined &= request.sending != Sending::Waits;
         if content.has_quorum() && request.sending != Sending::Continues {
             self.summary.awaited_bytes += content.object_bytes_max();

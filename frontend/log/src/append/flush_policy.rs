@@ -31,7 +31,7 @@ pub(super) const FREE_BYTES: u64 = 1 << 20;
 const BURST: Duration = Duration::from_secs(2);
 /// The longest wait for the previous upload and its writers.
 const SHARING_MAX: Duration = Duration::from_millis(250);
-/// The longest gap between the appends of blocked writers that were acknowledged together.
+/// The longest gap between the appends of closed loops that were acknowledged together.
 const RETURN_GAP: Duration = Duration::from_millis(10);
 
 /// The default inline budget. Above it, shared uploads soon cost less.
@@ -52,7 +52,7 @@ pub(super) struct FlushPolicy {
     shared_price: Duration,
     blocked_price: Duration,
     puts: TokenBucket,
-    /// The acknowledged appends of blocked writers whose successors have not arrived.
+    /// The acknowledged appends of closed loops whose successors have not arrived.
     returning: usize,
     returning_until: Duration,
 
@@ -185,16 +185,10 @@ impl FlushPolicy {
     /// Pays for an upload. A full or refused segment is uploaded even if the tokens do not suffice.
     pub(super) fn pay_upload(&mut self, now: Duration, tariff: Tariff, bytes: u64) {
         self.puts.take(now, self.price(tariff, bytes));
-
-        // Requests from a timer look like a loop while responses are fast. With a full bucket, they would stay fast after a
-        // slow upload has shown the difference.
-        if tariff == Tariff::Blocked {
-            self.puts.limit(now, self.shared_price);
-        }
     }
 
-    /// Notes that appends of blocked writers were acknowledged after an upload, so that their successors share a segment.
-    pub(super) fn blocked_acknowledged(&mut self, now: Duration, appends: usize) {
+    /// Notes that appends of closed loops were acknowledged after an upload, so that their successors share a segment.
+    pub(super) fn expect_successors(&mut self, now: Duration, appends: usize) {
         if now >= self.returning_until {
             self.returning = 0;
         }
@@ -202,8 +196,8 @@ impl FlushPolicy {
         self.returning_until = now + RETURN_GAP;
     }
 
-    /// Notes that an append of a blocked writer has joined a segment that will be uploaded.
-    pub(super) fn blocked_arrived(&mut self, now: Duration) {
+    /// Notes that an append of a closed loop has joined a segment that will be uploaded.
+    pub(super) fn successor_arrived(&mut self, now: Duration) {
         self.returning = self.returning.saturating_sub(1);
         self.returning_until = now + RETURN_GAP;
     }

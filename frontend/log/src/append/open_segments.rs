@@ -65,8 +65,8 @@ impl OpenSegments {
                 if !self.segment(kind).has_room_for(std::slice::from_ref(&submission)) {
                     self.close(kind, now);
                 }
-                if submission.request.is_blocked {
-                    self.policy.blocked_arrived(now);
+                if submission.request.has_successor() {
+                    self.policy.successor_arrived(now);
                 }
             }
             self.segments[kind as usize].push(submission, now);

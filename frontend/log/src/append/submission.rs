@@ -7,6 +7,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_core::record::BATCH_HEADER_BYTES;
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_platform::requests::Cause;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -14,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::acknowledge::Appended;
 use super::topic_batch_builder::RoutedRecord;
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
-use super::writer::{Batching, PendingRequest};
+use super::writer::{Batching, Growth, PendingRequest};
 
 /// Upper bound of the bytes that a batch adds to the footer of an object.
 pub(super) const BATCH_FOOTER_BYTES: u64 = 61;
@@ -53,14 +54,14 @@ impl Content {
         }
     }
 
-    /// The batches that the client has built. Records that arrived as JSON have none.
-    pub(super) fn batching(&self) -> Batching {
-        let mut batching = Batching::default();
+    /// Whether the batches that an HTTP client has built could have grown. Records that arrived as JSON have none.
+    pub(super) fn growth(&self, now: Timestamp) -> Growth {
+        let mut batching = Batching::new(now);
         if let Self::Unit(unit) = self {
             let parts = unit.parts.iter().filter(|part| !part.encoded_by_frontend);
             parts.flat_map(|part| &part.batches).for_each(|batch| batching.add(batch, batch.bytes().len()));
         }
-        batching
+        batching.growth()
     }
 
     /// Whether all topics with records have `append.durability=quorum`.

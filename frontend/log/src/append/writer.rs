@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
 
-pub(super) use self::batching::Batching;
+pub(super) use self::batching::{Batching, Growth};
 pub use self::http_callers::{HttpCaller, HttpCallers};
 use self::window::Window;
 
@@ -33,11 +33,23 @@ pub(crate) enum Sending {
     Continues,
 }
 
+/// How the requests of a writer depend on its responses, from the weakest to the strongest evidence.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Feedback {
+    /// It sends independently of them, or its requests grow while it waits.
+    #[default]
+    OpenLoop,
+    /// Each response is followed by a request at once.
+    ClosedLoop,
+    /// It is a closed loop, and has also sent nothing during a long wait.
+    Blocked,
+}
+
 /// A request in flight. It counts as answered when the last clone is dropped. The default belongs to no writer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PendingRequest {
     pub(crate) sending: Sending,
-    pub(crate) is_blocked: bool,
+    pub(crate) feedback: Feedback,
     _slots: Vec<Arc<Slot>>,
 }
 
@@ -47,17 +59,30 @@ struct Slot(Writer);
 
 impl Writer {
     /// Adds a request of a Kafka connection.
-    pub(super) fn begin_request(&self, can_grow: bool, expects_response: bool) -> PendingRequest {
+    pub(super) fn begin_request(&self, growth: Growth, expects_response: bool) -> PendingRequest {
         let now = Instant::now();
         let mut window = self.window();
-        let is_blocked = window.add(now, can_grow) && expects_response;
+        // Without a response, a request cannot be the reason for the next one.
+        let feedback = window.add(now, growth);
+        let feedback = if expects_response { feedback } else { Feedback::OpenLoop };
         let sending = window.sending(now, expects_response);
 
-        PendingRequest { sending, is_blocked, _slots: vec![Arc::new(Slot(self.clone()))] }
+        PendingRequest { sending, feedback, _slots: vec![Arc::new(Slot(self.clone()))] }
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PendingRequest {
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.feedback == Feedback::Blocked
+    }
+
+    /// Whether its response will probably be followed by another request at once.
+    pub(crate) fn has_successor(&self) -> bool {
+        self.feedback >= Feedback::ClosedLoop
     }
 }
 

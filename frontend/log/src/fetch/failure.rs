@@ -28,6 +28,10 @@ pub(super) enum ReadFailure {
 impl ReadFailure {
     pub(super) fn into_problem(self) -> Problem {
         match self {
+            // Inline slices have no grace time, so a reader can fall behind several trims or flushes in a row.
+            Self::Missing(error @ ReadError::InlineSliceGone { .. }) => {
+                Problem::new(ErrorCode::Unavailable, format!("records moved while they were read: {error}"))
+            }
             Self::Missing(error) => {
                 Problem::new(ErrorCode::DamagedBatch, format!("object with these records missing: {error}"))
             }

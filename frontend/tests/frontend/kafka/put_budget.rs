@@ -39,12 +39,15 @@ fn has_waited(response: &Response) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_http_loop_never_waits_for_the_default_budget() {
+async fn an_http_loop_waits_for_the_default_budget_only_until_it_is_recognized() {
     let frontend = start(None).await;
+    let mut waits = Vec::new();
     for round in 0..ROUNDS {
-        assert!(!has_waited(&append(&frontend).await), "round {round}");
+        waits.extend(has_waited(&append(&frontend).await).then_some(round));
     }
-    assert_eq!(frontend.metric("blocked_uploads_total").await, ROUNDS - 4);
+
+    assert!(matches!(waits[..], [_] | [_, _]), "{waits:?}");
+    assert_eq!(frontend.metric("blocked_uploads_total").await, ROUNDS - 1 - waits.last().unwrap());
 }
 
 #[tokio::test(start_paused = true)]
@@ -79,6 +82,6 @@ async fn a_kafka_producer_with_a_full_window_gets_one_upload_for_each_window() {
 
         let uploads = frontend.store.calls(Verb::PutIfAbsent);
         assert!(uploads <= ROUNDS + 10, "window {window}: {uploads}");
-        assert!(frontend.metric("blocked_uploads_total").await >= uploads - 10, "window {window}");
+        assert!(frontend.metric("blocked_uploads_total").await >= uploads - 15, "window {window}");
     }
 }

@@ -40,7 +40,7 @@ use crate::append::context::draining;
 use crate::append::key_fit::key_moduli;
 use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
-use crate::append::writer::{Batching, PendingRequest, Writer};
+use crate::append::writer::{Batching, Growth, PendingRequest, Writer};
 
 pub use crate::append::partition_append::PartitionAppend;
 
@@ -161,10 +161,10 @@ impl Accept {
                 return targets.iter().map(|_| Err(problem.clone().into())).collect();
             }
 
-            let mut batching = Batching::default();
+            let mut batching = Batching::new(self.context.clock.wall());
             results.iter().flatten().for_each(|valid| valid.add_to(&mut batching));
-            let can_grow = batching.can_grow(self.context.clock.wall());
-            let request = self.begin_kafka_request(sender, can_grow, targets.first());
+            let growth = batching.growth();
+            let request = self.begin_kafka_request(sender, growth, targets.first());
 
             let memory = Arc::new(memory);
             let mut submissions = Vec::with_capacity(targets.len());
@@ -197,7 +197,7 @@ impl Accept {
                         }
                     },
                     content,
-                    can_grow,
+                    can_grow: growth == Growth::Possible,
                     log_append_time,
                     submitted: Instant::now(),
                     metrics: Arc::clone(&self.context.metrics),
@@ -221,11 +221,11 @@ impl Accept {
     fn begin_kafka_request(
         &self,
         sender: KafkaSender<'_>,
-        can_grow: bool,
+        growth: Growth,
         first: Option<&Target>,
     ) -> PendingRequest {
-        let request = sender.writer.begin_request(can_grow, sender.expects_response);
-        if let Some(target) = first.filter(|_| request.is_blocked) {
+        let request = sender.writer.begin_request(growth, sender.expects_response);
+        if let Some(target) = first.filter(|_| request.is_blocked()) {
             self.context.log_blocked_writer(&target.topic, sender.client, Some(sender.address));
         }
         request

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 
 use self::model::{Client, Outcome, SECONDS, run};
 use super::*;
+use crate::append::writer::Growth::{AtLimit, Possible, Unlikely};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const KIB: u64 = 1024;
@@ -38,19 +39,24 @@ fn a_blocked_writer_gets_one_upload_for_each_window() {
 
 #[test]
 fn blocked_writers_share_their_uploads() {
-    let slower = Client::Window { size: 1, pause_ms: 8, bytes: 100, can_grow: false };
+    let slower = Client::Window { size: 1, pause_ms: 8, bytes: 100, growth: Unlikely };
     let outcome = with_defaults(&[Client::closed_loop(5), Client::closed_loop(1), slower]);
     assert!(outcome.appends >= 7 * 20 * SECONDS, "{outcome:?}");
 }
 
 #[test]
 fn writers_that_are_not_blocked_share_four_uploads_per_second_also_after_a_blocked_one() {
-    let growing = Client::Window { size: 5, pause_ms: 1, bytes: 100, can_grow: true };
-    let pausing = Client::Window { size: 1, pause_ms: 150, bytes: 100, can_grow: false };
+    let growing = Client::Window { size: 5, pause_ms: 1, bytes: 100, growth: Possible };
+    let pausing = Client::Window { size: 1, pause_ms: 150, bytes: 100, growth: Unlikely };
     let mut loads = vec![vec![growing], vec![pausing; 20], vec![Client::Random { per_second: 1 }; 200]];
     for per_second in [5, 10, 15, 20, 25, 100, 1_000] {
         loads.push(vec![Client::Random { per_second }]);
         loads.push(vec![Client::Periodic { per_second }]);
+    }
+    // If one of many writers made the others fast, these could look blocked in turn.
+    for per_second in [3, 5, 7, 10, 15, 25] {
+        loads.push(vec![Client::Random { per_second }; 32]);
+        loads.push(vec![Client::Periodic { per_second }; 32]);
     }
 
     for mut clients in loads {
@@ -66,8 +72,8 @@ fn writers_that_are_not_blocked_share_four_uploads_per_second_also_after_a_block
 fn any_client() -> impl Strategy<Value = Client> {
     let bytes = prop_oneof![1..1_000_u64, 1..300 * KIB];
     prop_oneof![
-        (1..20_u64, 0..120_u64, bytes, any::<bool>())
-            .prop_map(|(size, pause_ms, bytes, can_grow)| Client::Window { size, pause_ms, bytes, can_grow }),
+        (1..20_u64, 0..120_u64, bytes, prop::sample::select(&[Possible, Unlikely, AtLimit]))
+            .prop_map(|(size, pause_ms, bytes, growth)| Client::Window { size, pause_ms, bytes, growth }),
         (1..500_u32).prop_map(|per_second| Client::Random { per_second }),
         (1..200_u64).prop_map(|appends| Client::Burst { appends }),
     ]

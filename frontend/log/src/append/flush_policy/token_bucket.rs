@@ -26,9 +26,4 @@ impl TokenBucket {
     pub(super) fn take(&mut self, now: Duration, price: Duration) {
         self.full_at = (self.full_at.max(now) + price).min(now + self.capacity);
     }
-
-    /// Takes all tokens above this amount.
-    pub(super) fn limit(&mut self, now: Duration, tokens: Duration) {
-        self.full_at = self.full_at.max(now + self.capacity.saturating_sub(tokens));
-    }
 }

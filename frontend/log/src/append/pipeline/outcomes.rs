@@ -84,8 +84,8 @@ impl AppendPipeline {
                 self.open.policy.inline_accepted();
             } else {
                 let requests = segment.acks.iter().flat_map(|ack| &ack.requests);
-                let blocked = requests.filter(|waiting| waiting.request.is_blocked).count();
-                self.open.policy.blocked_acknowledged(self.now(), blocked);
+                let successors = requests.filter(|waiting| waiting.request.has_successor()).count();
+                self.open.policy.expect_successors(self.now(), successors);
             }
         }
         let mut outcomes = outcomes.into_iter();

@@ -1,47 +1,71 @@
-//! Tells from the timestamps of a request whether a longer wait would make the client's next request larger.
+//! Tells from the batches of a request whether a longer wait would make the client's next request larger.
 //!
 //! A request does not name `batch.size`. But a client with room in its batches adds records until it can send them, so their
 //! timestamps cover that wait. A client without room sends records that have waited behind others.
 
 use std::time::Duration;
 
-use carnax_core::record::Batch;
+use carnax_core::record::{BATCH_HEADER_BYTES, Batch};
 use carnax_core::time::Timestamp;
 
 /// Records that were written over at least this time were collected during an earlier request.
 const COLLECTING_TIME: Duration = Duration::from_millis(10);
-/// A smaller batch is not full: this is half of the default `batch.size` of the Java client and the Python clients.
-const FULL_BYTES_MIN: usize = 8 * 1024;
-/// A batch whose newest record is older has not been filled until it was sent.
+/// The default `batch.size` of the Java client, kafka-python and aiokafka.
+const DEFAULT_BATCH_BYTES: usize = 16 * 1024;
+/// A large batch whose newest record is older has waited behind others.
 const BACKLOG_TIME: Duration = Duration::from_millis(250);
 
+/// Whether a request would have been larger after a longer wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Growth {
+    /// Its records were collected over some time, and there was room for more.
+    Possible,
+    /// Its records were written together, or are part of a backlog.
+    Unlikely,
+    /// A batch has reached the default size of Kafka's clients.
+    AtLimit,
+}
+
 /// The batches that a client has built for one request.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Batching {
+    now: Timestamp,
     /// The earliest first timestamp of a batch, and the latest timestamp.
     times: Option<(Timestamp, Timestamp)>,
-    largest_bytes: usize,
+    /// What the sizes show. One full batch limits its partition, whatever the others do.
+    by_size: Growth,
 }
 
 impl Batching {
-    /// Adds a batch. Clients limit its size before compression, which is `record_bytes`.
-    pub(crate) fn add(&mut self, batch: &Batch, record_bytes: usize) {
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Self { now, times: None, by_size: Growth::Possible }
+    }
+
+    /// Adds a batch whose records have this size. Kafka's clients limit it before compression.
+    pub(crate) fn add(&mut self, batch: &Batch, bytes: usize) {
         let first = batch.header().base_timestamp;
         let last = batch.max_timestamp();
         let (earliest, latest) = self.times.unwrap_or((first, last));
-
         self.times = Some((earliest.min(first), latest.max(last)));
-        self.largest_bytes = self.largest_bytes.max(record_bytes);
+
+        // The record that did not fit may be larger than the others.
+        let record_bytes = bytes / batch.record_count().max(1) as usize;
+        let is_at_limit =
+            (bytes..bytes + 2 * record_bytes + BATCH_HEADER_BYTES).contains(&DEFAULT_BATCH_BYTES);
+        // A client whose clock is ahead could hide any backlog.
+        let age = self.now.since(last).max(last.since(self.now));
+
+        if is_at_limit {
+            self.by_size = Growth::AtLimit;
+        } else if bytes >= DEFAULT_BATCH_BYTES / 2 && age > BACKLOG_TIME {
+            self.by_size = self.by_size.max(Growth::Unlikely);
+        }
     }
 
-    /// Whether the client has collected the records while it waited, and had room for more.
-    pub(crate) fn can_grow(&self, now: Timestamp) -> bool {
-        let Some((earliest, latest)) = self.times else { return false };
-        // A client whose clock is ahead could hide any backlog.
-        let age = now.since(latest).max(latest.since(now));
-        let is_full = self.largest_bytes >= FULL_BYTES_MIN && age > BACKLOG_TIME;
-
-        latest.since(earliest) >= COLLECTING_TIME && !is_full
+    pub(crate) fn growth(&self) -> Growth {
+        let is_collected =
+            self.times.is_some_and(|(earliest, latest)| latest.since(earliest) >= COLLECTING_TIME);
+        self.by_size.max(if is_collected { Growth::Possible } else { Growth::Unlikely })
     }
 }
 
@@ -49,37 +73,41 @@ impl Batching {
 mod tests {
     use carnax_core::record::{BatchBuilder, Compression, NewRecord};
 
+    use super::Growth::{AtLimit, Possible, Unlikely};
     use super::*;
 
     const NOW_MS: i64 = 1_000_000;
 
-    /// Each batch has the ages of its records, in milliseconds.
-    fn can_grow(batches: &[&[i64]], record_bytes: usize) -> bool {
-        let mut batching = Batching::default();
-        for ages in batches {
-            let mut builder = BatchBuilder::new(1_000);
-            for age in *ages {
+    /// Each batch has its size, and 100 records between two ages in milliseconds.
+    fn growth(batches: &[(usize, [i64; 2])]) -> Growth {
+        let mut batching = Batching::new(Timestamp::from_millis(NOW_MS));
+        for (bytes, [oldest, newest]) in batches {
+            let mut builder = BatchBuilder::new(10_000);
+            for age in std::iter::once(oldest).chain([newest; 99]) {
                 let timestamp = Timestamp::from_millis(NOW_MS - age);
                 builder.push(&NewRecord { timestamp, key: None, value: None, headers: &[] }).unwrap();
             }
             let batch = Batch::parse_all(builder.build(Compression::None)).unwrap().remove(0);
-            batching.add(&batch, record_bytes);
+            batching.add(&batch, *bytes);
         }
-        batching.can_grow(Timestamp::from_millis(NOW_MS))
+        batching.growth()
     }
 
     #[test]
     fn only_a_request_that_was_collected_with_room_to_spare_can_grow() {
-        assert!(can_grow(&[&[200, 1]], 500), "a steady producer");
-        assert!(can_grow(&[&[200, 1]], 500_000), "a steady producer with large batches");
-        assert!(can_grow(&[&[200], &[1]], 100), "one record for each partition");
-        assert!(can_grow(&[&[60_200, 60_000]], 500), "a steady producer of late events");
+        for bytes in [500, 15_000, 500_000] {
+            assert_eq!(growth(&[(bytes, [200, 1])]), Possible, "a steady producer");
+        }
+        assert_eq!(growth(&[(100, [200, 200]), (100, [1, 1])]), Possible, "few records for each partition");
+        assert_eq!(growth(&[(500, [60_200, 60_000])]), Possible, "a steady producer of late events");
 
-        assert!(!can_grow(&[], 0), "JSON");
-        assert!(!can_grow(&[&[1]], 100), "a flush after each record");
-        assert!(!can_grow(&[&[3, 1]], 16_000), "a burst");
-        assert!(!can_grow(&[&[900, 800]], 16_000), "a steady producer that has fallen behind");
-        assert!(!can_grow(&[&[-800, -900]], 16_000), "the same with a clock that is ahead");
-        assert!(!can_grow(&[&[900_000, 100_000]], 100_000), "a copy of history with a larger batch.size");
+        assert_eq!(growth(&[]), Unlikely, "JSON");
+        assert_eq!(growth(&[(500, [3, 1])]), Unlikely, "a flush after each few records");
+        assert_eq!(growth(&[(64_000, [900, 800])]), Unlikely, "a backlog with a larger batch.size");
+        assert_eq!(growth(&[(64_000, [-800, -900])]), Unlikely, "the same with a clock that is ahead");
+        assert_eq!(growth(&[(64_000, [900, 800]), (100, [1, 1])]), Unlikely, "a backlog in one partition");
+
+        assert_eq!(growth(&[(16_200, [200, 100])]), AtLimit, "a producer that waits for room in its batch");
+        assert_eq!(growth(&[(16_200, [200, 100]), (100, [1, 1])]), AtLimit);
     }
 }

@@ -9,7 +9,7 @@ use carnax_core::name::TokenId;
 use carnax_core::topic::TopicName;
 use tokio::time::Instant;
 
-use super::{PendingRequest, Sending, Slot, Writer};
+use super::{Feedback, Growth, PendingRequest, Sending, Slot, Writer};
 
 /// A writer is forgotten when at least this many others have sent requests since its last one.
 const WRITERS_MAX: usize = 4_096;
@@ -42,20 +42,20 @@ impl HttpCallers {
         caller: &HttpCaller,
         token: Option<&TokenId>,
         topic: Option<&TopicName>,
-        can_grow: bool,
+        growth: Growth,
     ) -> PendingRequest {
         let now = Instant::now();
-        let mut is_blocked = false;
+        let mut feedback = Feedback::OpenLoop;
         let mut slots = Vec::new();
         for topic in [None].into_iter().chain(topic.map(Some)) {
             let identity = BuildHasherDefault::<DefaultHasher>::new().hash_one((caller, token, topic));
             let writer = self.0.lock().unwrap_or_else(PoisonError::into_inner).writer(identity);
-            is_blocked |= writer.window().add(now, can_grow);
+            feedback = feedback.max(writer.window().add(now, growth));
             slots.push(Arc::new(Slot(writer)));
         }
 
         // Its concurrent requests may come from independent threads, each of which waits.
-        PendingRequest { sending: Sending::Waits, is_blocked, _slots: slots }
+        PendingRequest { sending: Sending::Waits, feedback, _slots: slots }
     }
 }
 
@@ -75,22 +75,23 @@ mod tests {
 
     fn begin(callers: &HttpCallers, user_agent: &str, topic: &str) -> PendingRequest {
         let caller = HttpCaller { address: None, user_agent: user_agent.to_owned() };
-        callers.begin_request(&caller, None, Some(&topic.parse().unwrap()), false)
+        callers.begin_request(&caller, None, Some(&topic.parse().unwrap()), Growth::Unlikely)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_loop_is_found_over_several_topics_and_beside_other_requests() {
         let callers = HttpCallers::default();
-        let in_turn = ["a", "b", "c", "d", "e"].map(|topic| begin(&callers, "in turn", topic).is_blocked);
+        let in_turn =
+            ["a", "b", "c", "d", "e"].map(|topic| begin(&callers, "in turn", topic).has_successor());
         assert_eq!(in_turn, [false, false, false, false, true]);
 
         let mut others = Vec::new();
         let beside = [(); 5].map(|()| {
             others.push(begin(&callers, "beside", "other"));
-            begin(&callers, "beside", "a").is_blocked
+            begin(&callers, "beside", "a").has_successor()
         });
         assert_eq!(beside, [false, false, false, false, true]);
-        assert!(!others.iter().any(|request| request.is_blocked));
+        assert!(!others.iter().any(|request| request.has_successor()));
     }
 
     #[tokio::test(start_paused = true)]
@@ -98,7 +99,7 @@ mod tests {
         let callers = HttpCallers::default();
         for number in 0..2 * WRITERS_MAX {
             begin(&callers, &number.to_string(), "a");
-            assert_eq!(begin(&callers, "loop", "a").is_blocked, number >= 4);
+            assert_eq!(begin(&callers, "loop", "a").has_successor(), number >= 4);
         }
 
         let generations = callers.0.lock().unwrap();

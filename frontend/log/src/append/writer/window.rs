@@ -11,14 +11,19 @@ use std::time::Duration;
 use carnax_core::limits::KAFKA_BATCHES;
 use tokio::time::Instant;
 
-use super::Sending;
+use super::{Feedback, Growth, Sending};
 
 /// The time after a response in which a request counts as its successor.
-const REFILL_TIME: Duration = Duration::from_millis(100);
-/// A writer is blocked once it has refilled its window this often. Independent requests do so a few times by chance.
+const REFILL_TIME: Duration = Duration::from_millis(60);
+/// A writer is a closed loop once it has refilled its window this often. Independent requests do so a few times by chance.
 const REFILLS_MIN: usize = 4;
 /// The refills that are remembered. It is more than twice the minimum, so that one late request changes nothing.
 const REFILLS_MAX: usize = 10;
+/// The wait in which a closed loop must have sent nothing. While responses are fast, requests from a timer look like a loop too.
+const SILENCE_MIN: Duration = Duration::from_millis(120);
+/// How long requests count as full after a window of full batches. A client that makes its application wait for room, as
+/// aiokafka does, has no backlog that would keep its batches full once responses are fast.
+const FULL_TIME: Duration = Duration::from_secs(2);
 /// How long a producer counts as one that keeps sending. One that shares uploads shows this again with each of them.
 const CONTINUES_TIME: Duration = Duration::from_secs(10);
 
@@ -28,34 +33,52 @@ pub(in crate::append) struct Window {
     in_flight: usize,
     /// The times of the recent responses without a successor, oldest first.
     responses: VecDeque<Instant>,
-    /// The number of recent requests that followed a response and could not grow. Any other request at least halves it.
+    /// The number of recent requests that followed a response and could not grow. Any other request halves it.
     successors: usize,
+    last_request: Option<Instant>,
+    /// Whether the writer has sent nothing during a long wait, since it last failed the test for a closed loop.
+    was_silent: bool,
+    /// The number of consecutive requests with a full batch.
+    full_requests: usize,
+    /// When all requests in the window last had one.
+    full_at: Option<Instant>,
     continued_at: Option<Instant>,
 }
 
 impl Window {
-    /// Adds a request, and returns whether the writer is blocked.
-    pub(in crate::append) fn add(&mut self, now: Instant, can_grow: bool) -> bool {
+    /// Adds a request, and returns what it shows of the writer.
+    pub(in crate::append) fn add(&mut self, now: Instant, growth: Growth) -> Feedback {
         while self.responses.pop_front_if(|answered| *answered + REFILL_TIME < now).is_some() {}
         // The newest response is replaced, so that those expire which the writer has not needed.
-        let is_successor = self.responses.pop_back().is_some() && !can_grow;
+        let follows_response = self.responses.pop_back().is_some();
         self.in_flight += 1;
-
+        self.last_request = Some(now);
         let size = self.in_flight + self.responses.len();
-        self.successors = if is_successor {
-            (self.successors + 1).min(REFILLS_MAX * size)
-        } else if self.in_flight == 1 {
-            self.successors / 2
+
+        self.full_requests = if growth == Growth::AtLimit { self.full_requests + 1 } else { 0 };
+        if self.full_requests >= size {
+            self.full_at = Some(now);
+        }
+        let can_grow = growth == Growth::Possible && self.full_at.is_none_or(|at| at + FULL_TIME <= now);
+
+        let is_successor = follows_response && !can_grow;
+        self.successors =
+            if is_successor { (self.successors + 1).min(REFILLS_MAX * size) } else { self.successors / 2 };
+
+        if self.successors < REFILLS_MIN * size {
+            self.was_silent &= is_successor;
+            Feedback::OpenLoop
+        } else if self.was_silent {
+            Feedback::Blocked
         } else {
-            // The writer has not waited for its requests in flight, so a loop of single requests starts over.
-            self.successors.saturating_sub(REFILLS_MAX) / 2
-        };
-        self.successors >= REFILLS_MIN * size
+            Feedback::ClosedLoop
+        }
     }
 
     pub(in crate::append) fn answer(&mut self, now: Instant) {
         self.in_flight -= 1;
         self.responses.push_back(now);
+        self.was_silent |= self.last_request.is_some_and(|sent| sent + SILENCE_MIN <= now);
     }
 
     /// How a Kafka producer has sent the request that was just added.
@@ -79,22 +102,41 @@ impl Window {
 
 #[cfg(test)]
 mod tests {
+    use super::Feedback::{Blocked, ClosedLoop, OpenLoop};
     use super::*;
 
     #[test]
-    fn a_loop_is_blocked_from_its_fifth_request_and_through_one_long_pause() {
+    fn a_loop_is_blocked_after_a_long_wait_and_stays_so_through_one_long_pause() {
         let mut window = Window::default();
         let mut now = Instant::now();
-        let mut send_after = |pause_ms: u64| {
+        let mut send = |pause_ms: u64, wait_ms: u64| {
             now += Duration::from_millis(pause_ms);
-            let is_blocked = window.add(now, false);
+            let feedback = window.add(now, Growth::Unlikely);
+            now += Duration::from_millis(wait_ms);
             window.answer(now);
-            is_blocked
+            feedback
         };
 
-        assert_eq!([1; 5].map(&mut send_after), [false, false, false, false, true]);
-        assert_eq!([100; 9].map(&mut send_after), [true; 9]);
-        assert_eq!([500, 1, 101, 101].map(&mut send_after), [true, true, false, false]);
+        assert_eq!([1; 4].map(|pause_ms| send(pause_ms, 40)), [OpenLoop; 4]);
+        assert_eq!([40, 250, 40].map(|wait_ms| send(1, wait_ms)), [ClosedLoop, ClosedLoop, Blocked]);
+        assert_eq!([60, 60, 60, 60, 500, 1].map(|pause_ms| send(pause_ms, 40)), [Blocked; 6]);
+        assert_eq!([61, 1].map(|pause_ms| send(pause_ms, 40)), [OpenLoop, ClosedLoop]);
+    }
+
+    #[test]
+    fn a_producer_whose_batches_shrink_with_fast_responses_stays_blocked_for_a_while() {
+        let mut window = Window::default();
+        let mut now = Instant::now();
+        let mut send = |growth: Growth, wait_ms: u64| {
+            let feedback = window.add(now, growth);
+            now += Duration::from_millis(wait_ms);
+            window.answer(now);
+            feedback
+        };
+
+        assert_eq!([250; 5].map(|wait_ms| send(Growth::AtLimit, wait_ms))[4], Blocked);
+        assert_eq!([40; 40].map(|wait_ms| send(Growth::Possible, wait_ms)), [Blocked; 40]);
+        assert_eq!([40; 10].map(|wait_ms| send(Growth::Possible, wait_ms))[9], OpenLoop);
     }
 
     #[test]
@@ -102,7 +144,7 @@ mod tests {
         let mut window = Window::default();
         let start = Instant::now();
         let mut send = |requests: usize, after: Duration, expects_response: bool| {
-            (0..requests).for_each(|_| _ = window.add(start + after, false));
+            (0..requests).for_each(|_| _ = window.add(start + after, Growth::Unlikely));
             let sending = window.sending(start + after, expects_response);
             (0..requests).for_each(|_| window.answer(start + after));
             sending

@@ -11,13 +11,14 @@ use tokio::time::Instant;
 use crate::append::accumulate::SegmentSummary;
 use crate::append::flush_policy::{Close, EarlierUploads, FlushPolicy, Tariff};
 use crate::append::writer::window::Window;
+use crate::append::writer::{Feedback, Growth};
 
 pub(super) const SECONDS: u64 = 30;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Client {
     /// Keeps `size` requests in flight. The successors of a segment's requests arrive over a few milliseconds.
-    Window { size: u64, pause_ms: u64, bytes: u64, can_grow: bool },
+    Window { size: u64, pause_ms: u64, bytes: u64, growth: Growth },
     /// A loop that ends.
     Burst { appends: u64 },
     /// Independent requests.
@@ -46,14 +47,14 @@ struct Sender {
 #[derive(Default)]
 struct Segment {
     summary: SegmentSummary,
-    /// The position of each append's sender, and whether it was blocked.
-    appends: Vec<(usize, bool)>,
+    /// The position of each append's sender, and what it showed.
+    appends: Vec<(usize, Feedback)>,
     uploaded_at: u64,
 }
 
 impl Client {
     pub(super) fn closed_loop(size: u64) -> Self {
-        Self::Window { size, pause_ms: 1, bytes: 1_000, can_grow: false }
+        Self::Window { size, pause_ms: 1, bytes: 1_000, growth: Growth::Unlikely }
     }
 }
 
@@ -88,7 +89,8 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
     let mut due = BinaryHeap::new();
     for (position, &client) in clients.iter().enumerate() {
         let size = if let Client::Window { size, .. } = client { size } else { 1 };
-        due.extend((0..size).map(|_| Reverse((Duration::ZERO, position))));
+        let first = Duration::from_millis(rng.next_u64() % 250);
+        due.extend((0..size).map(|_| Reverse((first, position))));
         senders.push(Sender { client, window: Window::default(), sent: 0 });
     }
 
@@ -100,9 +102,9 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
     for millis in 0..SECONDS * 1_000 {
         let now = Duration::from_millis(millis);
         while let Some(segment) = uploading.pop_front_if(|segment| segment.uploaded_at <= millis) {
-            policy.blocked_acknowledged(
+            policy.expect_successors(
                 now,
-                segment.appends.iter().filter(|(_, is_blocked)| *is_blocked).count(),
+                segment.appends.iter().filter(|(_, feedback)| *feedback != Feedback::OpenLoop).count(),
             );
             for (position, _) in segment.appends {
                 senders[position].window.answer(start + now);
@@ -117,21 +119,21 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
             due.extend(sender.pause_after_request(&mut rng).map(|pause| Reverse((time + pause, position))));
             sender.sent += 1;
 
-            let (bytes, can_grow) = match sender.client {
-                Client::Window { bytes, can_grow, .. } => (bytes, can_grow),
-                _ => (100, false),
+            let (bytes, growth) = match sender.client {
+                Client::Window { bytes, growth, .. } => (bytes, growth),
+                _ => (100, Growth::Unlikely),
             };
-            let is_blocked = sender.window.add(start + now, can_grow);
-            if is_blocked {
-                policy.blocked_arrived(now);
+            let feedback = sender.window.add(start + now, growth);
+            if feedback != Feedback::OpenLoop {
+                policy.successor_arrived(now);
             }
 
             if open.appends.is_empty() {
                 open.summary.opened_at = now;
             }
             open.summary.bytes += bytes;
-            open.summary.is_blocked |= is_blocked;
-            open.appends.push((position, is_blocked));
+            open.summary.is_blocked |= feedback == Feedback::Blocked;
+            open.appends.push((position, feedback));
         }
 
         let earlier = EarlierUploads { unacknowledged: uploading.len(), has_free_slot: true };
