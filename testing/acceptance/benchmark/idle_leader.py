@@ -4,10 +4,12 @@ import time
 
 import report
 from cluster import Cluster, Plan
+from harness.waiting import wait_for
 from run import Run
 
 TOPIC_PARTITIONS = 10_000
 APPEND_PARTITIONS = 1_000
+MERGE_BACKLOG = 'carnax_metadata_job_backlog{job="merge"}'
 
 
 def fill(cluster: Cluster, topics: range) -> None:
@@ -20,7 +22,8 @@ def fill(cluster: Cluster, topics: range) -> None:
 
 
 def idle_cores(cluster: Cluster, seconds: float) -> float:
-    """Measures the leader after a pause, in which the backup and the snapshots catch up."""
+    """Measures the leader after the merges, and after a pause in which the backup and the snapshots catch up."""
+    wait_for("end of the merges", lambda: cluster.leader().metric(MERGE_BACKLOG, must_exist=True) == 0, pause_seconds=2)
     time.sleep(seconds / 2)
     leader = cluster.leader()
     before = leader.cpu_seconds()

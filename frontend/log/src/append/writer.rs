@@ -62,11 +62,15 @@ impl Writer {
     pub(super) fn begin_request(&self, growth: Growth, expects_response: bool) -> PendingRequest {
         let now = Instant::now();
         let mut window = self.window();
-        // Without a response, a request cannot be the reason for the next one.
+
+        // An application that waits for each record has one request in flight. Behind others, a small request shows only
+        // that few records have arrived for its partitions.
+        let growth =
+            if growth == Growth::Unlikely && window.has_requests() { Growth::Possible } else { growth };
         let feedback = window.add(now, growth);
-        let feedback = if expects_response { feedback } else { Feedback::OpenLoop };
         let sending = window.sending(now, expects_response);
 
+        let feedback = if expects_response { feedback } else { Feedback::OpenLoop };
         PendingRequest { sending, feedback, _slots: vec![Arc::new(Slot(self.clone()))] }
     }
 
@@ -89,5 +93,30 @@ impl PendingRequest {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.0.window().answer(Instant::now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_kafka_connection_is_blocked_with_full_batches_or_with_one_request_at_a_time() {
+        let is_blocked = async |window: usize, growth: Growth, expects_response: bool| {
+            let writer = Writer::default();
+            let mut requests = Vec::new();
+            for _ in 0..8 {
+                tokio::time::advance(Duration::from_millis(250)).await;
+                requests.clear();
+                requests.extend((0..window).map(|_| writer.begin_request(growth, expects_response)));
+            }
+            requests.iter().any(PendingRequest::is_blocked)
+        };
+
+        assert!(is_blocked(5, Growth::AtLimit, true).await && is_blocked(10, Growth::Backlog, true).await);
+        assert!(is_blocked(1, Growth::Unlikely, true).await && !is_blocked(5, Growth::Unlikely, true).await);
+        assert!(!is_blocked(1, Growth::Possible, true).await && !is_blocked(1, Growth::AtLimit, false).await);
     }
 }

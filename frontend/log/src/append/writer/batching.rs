@@ -20,8 +20,10 @@ const BACKLOG_TIME: Duration = Duration::from_millis(250);
 pub(crate) enum Growth {
     /// Its records were collected over some time, and there was room for more.
     Possible,
-    /// Its records were written together, or are part of a backlog.
+    /// Its records were written together.
     Unlikely,
+    /// A large batch has waited behind others.
+    Backlog,
     /// A batch has reached the default size of Kafka's clients.
     AtLimit,
 }
@@ -58,7 +60,7 @@ impl Batching {
         if is_at_limit {
             self.by_size = Growth::AtLimit;
         } else if bytes >= DEFAULT_BATCH_BYTES / 2 && age > BACKLOG_TIME {
-            self.by_size = self.by_size.max(Growth::Unlikely);
+            self.by_size = self.by_size.max(Growth::Backlog);
         }
     }
 
@@ -73,7 +75,7 @@ impl Batching {
 mod tests {
     use carnax_core::record::{BatchBuilder, Compression, NewRecord};
 
-    use super::Growth::{AtLimit, Possible, Unlikely};
+    use super::Growth::{AtLimit, Backlog, Possible, Unlikely};
     use super::*;
 
     const NOW_MS: i64 = 1_000_000;
@@ -103,9 +105,9 @@ mod tests {
 
         assert_eq!(growth(&[]), Unlikely, "JSON");
         assert_eq!(growth(&[(500, [3, 1])]), Unlikely, "a flush after each few records");
-        assert_eq!(growth(&[(64_000, [900, 800])]), Unlikely, "a backlog with a larger batch.size");
-        assert_eq!(growth(&[(64_000, [-800, -900])]), Unlikely, "the same with a clock that is ahead");
-        assert_eq!(growth(&[(64_000, [900, 800]), (100, [1, 1])]), Unlikely, "a backlog in one partition");
+        assert_eq!(growth(&[(64_000, [900, 800])]), Backlog, "a backlog with a larger batch.size");
+        assert_eq!(growth(&[(64_000, [-800, -900])]), Backlog, "the same with a clock that is ahead");
+        assert_eq!(growth(&[(64_000, [900, 800]), (100, [1, 1])]), Backlog, "a backlog in one partition");
 
         assert_eq!(growth(&[(16_200, [200, 100])]), AtLimit, "a producer that waits for room in its batch");
         assert_eq!(growth(&[(16_200, [200, 100]), (100, [1, 1])]), AtLimit);

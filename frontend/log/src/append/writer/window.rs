@@ -75,6 +75,10 @@ impl Window {
         }
     }
 
+    pub(super) fn has_requests(&self) -> bool {
+        self.in_flight > 0
+    }
+
     pub(in crate::append) fn answer(&mut self, now: Instant) {
         self.in_flight -= 1;
         self.responses.push_back(now);
