@@ -11,6 +11,7 @@
 //!
 //! Design: `docs/dev/design/flush-policy.md`.
 
+mod successors;
 mod token_bucket;
 
 use std::time::Duration;
@@ -19,6 +20,7 @@ use carnax_core::limits;
 use carnax_core::time::Backoff;
 use carnax_frontend_base::config::{AppendSettings, PutBudget};
 
+use self::successors::Successors;
 use self::token_bucket::TokenBucket;
 use super::accumulate::SegmentSummary;
 use super::writer::Sending;
@@ -31,8 +33,9 @@ pub(super) const FREE_BYTES: u64 = 1 << 20;
 const BURST: Duration = Duration::from_secs(2);
 /// The longest wait for the previous upload and its writers.
 const SHARING_MAX: Duration = Duration::from_millis(250);
-/// The longest gap between the appends of closed loops that were acknowledged together.
-const RETURN_GAP: Duration = Duration::from_millis(10);
+/// How long a segment waits for each further successor. An inline segment takes far less time than an upload.
+const UPLOAD_SUCCESSOR_GAP: Duration = Duration::from_millis(10);
+const INLINE_SUCCESSOR_GAP: Duration = Duration::from_millis(2);
 
 /// The default inline budget. Above it, shared uploads soon cost less.
 const INLINE_BYTES_PER_SECOND: u64 = 256 * 1024;
@@ -40,6 +43,8 @@ const INLINE_BYTES_PER_SECOND: u64 = 256 * 1024;
 const INLINE_INTERVAL: Duration = Duration::from_millis(5);
 /// The size from which an inline segment may have a full batch, which cannot grow.
 const INLINE_FULL_BYTES: u64 = 8 * 1024;
+/// The size from which an inline segment waits for no successors: five batches of the default size nearly reach it.
+const INLINE_ENOUGH_BYTES: u64 = 72 * 1024;
 /// The time without inline segments after the metadata nodes have refused one.
 const INLINE_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(32) };
 
@@ -52,13 +57,12 @@ pub(super) struct FlushPolicy {
     shared_price: Duration,
     blocked_price: Duration,
     puts: TokenBucket,
-    /// The acknowledged appends of closed loops whose successors have not arrived.
-    returning: usize,
-    returning_until: Duration,
+    upload_successors: Successors,
 
     /// The operator's inline budget, which applies to all writers.
     inline_rate: Option<u64>,
     inline_bytes: TokenBucket,
+    inline_successors: Successors,
     inline_closed_at: Duration,
     /// The pauses since the metadata nodes last accepted an inline segment.
     inline_pauses: u32,
@@ -116,10 +120,10 @@ impl FlushPolicy {
             shared_price,
             blocked_price: budget.map_or(Duration::ZERO, |budget| price(budget.ceiling_per_second)),
             puts: TokenBucket::new(BURST.max(shared_price)),
-            returning: 0,
-            returning_until: Duration::ZERO,
+            upload_successors: Successors::new(UPLOAD_SUCCESSOR_GAP),
             inline_rate: settings.inline_bytes_per_second,
             inline_bytes: TokenBucket::new(BURST),
+            inline_successors: Successors::new(INLINE_SUCCESSOR_GAP),
             inline_closed_at: Duration::ZERO,
             inline_pauses: 0,
             inline_paused_until: Duration::ZERO,
@@ -166,11 +170,7 @@ impl FlushPolicy {
         let wait_max =
             if self.shared_price.is_zero() { SHARING_MAX } else { SHARING_MAX.min(self.shared_price) };
         let latest = segment.opened_at + wait_max;
-        match (earlier.unacknowledged, self.returning) {
-            (0, 0) => Duration::ZERO,
-            (0, _) => self.returning_until.min(latest),
-            _ => latest,
-        }
+        if earlier.unacknowledged > 0 { latest } else { self.upload_successors.awaited_until().min(latest) }
     }
 
     fn price(&self, tariff: Tariff, bytes: u64) -> Duration {
@@ -187,19 +187,21 @@ impl FlushPolicy {
         self.puts.take(now, self.price(tariff, bytes));
     }
 
-    /// Notes that appends of closed loops were acknowledged after an upload, so that their successors share a segment.
-    pub(super) fn expect_successors(&mut self, now: Duration, appends: usize) {
-        if now >= self.returning_until {
-            self.returning = 0;
-        }
-        self.returning += appends;
-        self.returning_until = now + RETURN_GAP;
+    /// Notes that appends of closed loops were acknowledged, so that their successors share a segment.
+    pub(super) fn expect_successors(&mut self, now: Duration, destination: Destination, appends: usize) {
+        self.successors(destination).expect(now, appends);
     }
 
-    /// Notes that an append of a closed loop has joined a segment that will be uploaded.
-    pub(super) fn successor_arrived(&mut self, now: Duration) {
-        self.returning = self.returning.saturating_sub(1);
-        self.returning_until = now + RETURN_GAP;
+    /// Notes that an append of a closed loop has joined a segment.
+    pub(super) fn successor_arrived(&mut self, now: Duration, destination: Destination) {
+        self.successors(destination).note_arrival(now);
+    }
+
+    fn successors(&mut self, destination: Destination) -> &mut Successors {
+        match destination {
+            Destination::ObjectStore => &mut self.upload_successors,
+            Destination::Inline => &mut self.inline_successors,
+        }
     }
 
     /// Whether appends to `quorum` topics are stored inline. If so, they are paid for.
@@ -227,9 +229,14 @@ impl FlushPolicy {
     /// A producer that trickles records always has a request ready, so its commits would follow each other without a pause,
     /// each with a sync on every node. Its batches grow while it waits, so a pause costs it no throughput.
     pub(super) fn close_inline(&self, now: Duration, segment: &SegmentSummary) -> Close {
-        let due = self.inline_closed_at + INLINE_INTERVAL;
-        let can_grow = segment.is_pipelined && segment.bytes < INLINE_FULL_BYTES;
-        if can_grow && now < due { Close::At(due) } else { Close::Now }
+        let due = if segment.bytes < INLINE_FULL_BYTES {
+            if segment.is_pipelined { self.inline_closed_at + INLINE_INTERVAL } else { Duration::ZERO }
+        } else if segment.bytes < INLINE_ENOUGH_BYTES {
+            self.inline_successors.awaited_until().min(segment.opened_at + INLINE_INTERVAL * 2)
+        } else {
+            Duration::ZERO
+        };
+        if now < due { Close::At(due) } else { Close::Now }
     }
 
     pub(super) fn inline_closed(&mut self, now: Duration) {

@@ -37,6 +37,12 @@ enum Kind {
     InlineAfterUpload,
 }
 
+impl Kind {
+    fn destination(self) -> Destination {
+        if self == Self::Upload { Destination::ObjectStore } else { Destination::Inline }
+    }
+}
+
 impl OpenSegments {
     pub(super) fn new(context: Arc<AppendContext>) -> Self {
         let spread = context.entropy.next_u64();
@@ -61,13 +67,11 @@ impl OpenSegments {
     pub(super) fn add(&mut self, group: Vec<Submission>, queue: &SegmentQueue, now: Duration) {
         let kind = self.choose(&group, queue, now);
         for submission in group {
-            if kind == Kind::Upload {
-                if !self.segment(kind).has_room_for(std::slice::from_ref(&submission)) {
-                    self.close(kind, now);
-                }
-                if submission.request.has_successor() {
-                    self.policy.successor_arrived(now);
-                }
+            if kind == Kind::Upload && !self.segment(kind).has_room_for(std::slice::from_ref(&submission)) {
+                self.close(kind, now);
+            }
+            if submission.request.has_successor() {
+                self.policy.successor_arrived(now, kind.destination());
             }
             self.segments[kind as usize].push(submission, now);
         }
@@ -179,9 +183,7 @@ impl OpenSegments {
     ) -> Vec<ClosedSegment> {
         let mut taken = Vec::new();
         for kind in [Kind::Upload, Kind::Inline, Kind::InlineAfterUpload] {
-            let destination =
-                if kind == Kind::Upload { Destination::ObjectStore } else { Destination::Inline };
-            if selects(self.segment(kind).subjects(), destination) {
+            if selects(self.segment(kind).subjects(), kind.destination()) {
                 taken.push(self.take(kind).close());
             }
         }

@@ -7,7 +7,7 @@ use carnax_rpc::{SegmentOutcome, UnitOutcome};
 use super::AppendPipeline;
 use crate::append::acknowledge::{not_sent, outcome_unknown};
 use crate::append::counts::{count_outcome, count_usage};
-use crate::append::flush_policy::Tariff;
+use crate::append::flush_policy::{Destination, Tariff};
 use crate::append::in_flight::{InFlightSegment, Stage};
 use crate::append::upload::{ReadySegment, Upload};
 
@@ -82,11 +82,12 @@ impl AppendPipeline {
             if *inline {
                 metrics.inline.bytes.inc_by(bytes);
                 self.open.policy.inline_accepted();
-            } else {
-                let requests = segment.acks.iter().flat_map(|ack| &ack.requests);
-                let successors = requests.filter(|waiting| waiting.request.has_successor()).count();
-                self.open.policy.expect_successors(self.now(), successors);
             }
+
+            let destination = if *inline { Destination::Inline } else { Destination::ObjectStore };
+            let requests = segment.acks.iter().flat_map(|ack| &ack.requests);
+            let successors = requests.filter(|waiting| waiting.request.has_successor()).count();
+            self.open.policy.expect_successors(self.now(), destination, successors);
         }
         let mut outcomes = outcomes.into_iter();
         let mut released = Vec::new();

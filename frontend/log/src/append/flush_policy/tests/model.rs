@@ -9,7 +9,7 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 use tokio::time::Instant;
 
 use crate::append::accumulate::SegmentSummary;
-use crate::append::flush_policy::{Close, EarlierUploads, FlushPolicy, Tariff};
+use crate::append::flush_policy::{Close, Destination, EarlierUploads, FlushPolicy, Tariff};
 use crate::append::writer::window::Window;
 use crate::append::writer::{Feedback, Growth};
 
@@ -104,6 +104,7 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
         while let Some(segment) = uploading.pop_front_if(|segment| segment.uploaded_at <= millis) {
             policy.expect_successors(
                 now,
+                Destination::ObjectStore,
                 segment.appends.iter().filter(|(_, feedback)| *feedback != Feedback::OpenLoop).count(),
             );
             for (position, _) in segment.appends {
@@ -125,7 +126,7 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
             };
             let feedback = sender.window.add(start + now, growth);
             if feedback != Feedback::OpenLoop {
-                policy.successor_arrived(now);
+                policy.successor_arrived(now, Destination::ObjectStore);
             }
 
             if open.appends.is_empty() {
