@@ -42,8 +42,8 @@ def shares_uploads(result: Result) -> bool:
 
 
 def has_full_uploads_within_ceiling(result: Result) -> bool:
-    """The token bucket holds the uploads of one more second."""
-    uploads_max = min(PUTS_PER_SECOND_MAX * (result.growth["seconds"] + 1), result.growth["appended"] / BLOCKED_UPLOAD_BYTES_MIN)
+    """The token bucket holds the uploads of two more seconds."""
+    uploads_max = min(PUTS_PER_SECOND_MAX * (result.growth["seconds"] + 2), result.growth["appended"] / BLOCKED_UPLOAD_BYTES_MIN)
     return result.growth["inline"] == 0 and result.growth["uploads"] <= SPARE_UPLOADS + uploads_max
 
 

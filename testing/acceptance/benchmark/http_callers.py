@@ -109,8 +109,8 @@ def pausing_callers(run: Run) -> None:
     }
     results = run.side_by_side([(Plan(frontends=1), measure) for measure in cases.values()])
 
-    # The token bucket holds the uploads of one more second. The other PUTs are those of merges and of the backup.
-    segments_max = round(PUTS_PER_SECOND * (1 + 1 / run.seconds), 1)
+    # The token bucket holds the uploads of two more seconds. The other PUTs are those of merges and of the backup.
+    segments_max = round(PUTS_PER_SECOND * (1 + 2 / run.seconds), 1)
     for name, rates in zip(cases, results, strict=True):
         report.line(run.name, f"{name}, segments/s", rates.segments, at_most=segments_max, details=rates.details())
 

@@ -5,7 +5,7 @@
 //!
 //! | segment | stored by | waits for |
 //! |---|---|---|
-//! | small appends to `quorum` topics | the metadata nodes | the previous commit |
+//! | small appends to `quorum` topics | the metadata nodes | the previous commit, and the rest of a window |
 //! | has an append of a blocked writer | the object store | the previous upload, and a token at the price for blocked writers |
 //! | all others | the object store | the previous upload, and a token at the full price |
 //!
@@ -43,8 +43,10 @@ const INLINE_BYTES_PER_SECOND: u64 = 256 * 1024;
 const INLINE_INTERVAL: Duration = Duration::from_millis(5);
 /// The size from which an inline segment may have a full batch, which cannot grow.
 const INLINE_FULL_BYTES: u64 = 8 * 1024;
-/// The size from which an inline segment waits for no successors: five batches of the default size nearly reach it.
-const INLINE_ENOUGH_BYTES: u64 = 72 * 1024;
+/// The size from which an inline segment waits for no successors: that of five full batches of the default size.
+const INLINE_WINDOW_BYTES: u64 = 72 * 1024;
+/// The longest wait of an inline segment for successors.
+const INLINE_SHARING_MAX: Duration = Duration::from_millis(10);
 /// The time without inline segments after the metadata nodes have refused one.
 const INLINE_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(32) };
 
@@ -224,17 +226,16 @@ impl FlushPolicy {
         is_paid
     }
 
-    /// When to close an inline segment that could be committed at once.
-    ///
-    /// A producer that trickles records always has a request ready, so its commits would follow each other without a pause,
-    /// each with a sync on every node. Its batches grow while it waits, so a pause costs it no throughput.
+    /// When to close an inline segment that could be committed at once. Each commit costs a sync on every node.
     pub(super) fn close_inline(&self, now: Duration, segment: &SegmentSummary) -> Close {
-        let due = if segment.bytes < INLINE_FULL_BYTES {
-            if segment.is_pipelined { self.inline_closed_at + INLINE_INTERVAL } else { Duration::ZERO }
-        } else if segment.bytes < INLINE_ENOUGH_BYTES {
-            self.inline_successors.awaited_until().min(segment.opened_at + INLINE_INTERVAL * 2)
-        } else {
-            Duration::ZERO
+        let due = match segment.bytes {
+            // A producer that trickles records always has a request ready. Its batches grow while it waits.
+            ..INLINE_FULL_BYTES if segment.is_pipelined => self.inline_closed_at + INLINE_INTERVAL,
+            // A producer with full batches refills its whole window.
+            INLINE_FULL_BYTES..INLINE_WINDOW_BYTES => {
+                self.inline_successors.awaited_until().min(segment.opened_at + INLINE_SHARING_MAX)
+            }
+            _ => Duration::ZERO,
         };
         if now < due { Close::At(due) } else { Close::Now }
     }

@@ -1,7 +1,7 @@
 //! Observes the requests of each writer, to tell whether slow responses would lower its throughput.
 //!
 //! A writer is a Kafka connection or an HTTP caller. It is *blocked* if it sends a request only in place of one that was
-//! answered, and if its requests would not grow during a longer wait.
+//! answered, if its requests would not grow during a longer wait, and if it has been silent during such a wait.
 //!
 //! Design: `docs/dev/design/flush-policy.md`.
 

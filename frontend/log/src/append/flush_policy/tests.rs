@@ -161,6 +161,26 @@ fn only_inline_segments_that_can_grow_are_spaced() {
 }
 
 #[test]
+fn an_inline_segment_with_a_full_batch_waits_briefly_for_the_rest_of_its_window() {
+    let mut policy = policy(|_| ());
+    let now = 10 * MILLISECOND;
+    let batches = |count: u64| SegmentSummary { opened_at: now, ..segment(count * 16 * KIB) };
+
+    policy.expect_successors(now, Destination::Inline, 3);
+    policy.successor_arrived(now, Destination::Inline);
+    assert_eq!(policy.close_inline(now, &batches(1)), Close::At(now + INLINE_SUCCESSOR_GAP));
+    assert_eq!(policy.close_inline(now, &batches(5)), Close::Now);
+    assert_eq!(
+        policy.close_inline(now, &segment(100)),
+        Close::Now,
+        "small appends of other writers do not wait"
+    );
+
+    (0..2).for_each(|_| policy.successor_arrived(now, Destination::Inline));
+    assert_eq!(policy.close_inline(now, &batches(3)), Close::Now);
+}
+
+#[test]
 fn refusals_are_followed_by_longer_and_longer_pauses() {
     let mut policy = policy(|_| ());
     let at = |millis: u32| millis * MILLISECOND;
