@@ -223,7 +223,7 @@ impl AppendSettings {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Fetch")]
 pub struct FetchSettings {
-    /// Size of the read cache for objects.
+    /// Size of the read cache for objects and small appends.
     #[arg(skip = memory::POOL_BYTES_MAX)]
     pub cache_bytes: u64,
     /// Memory for fetches in progress; above it, new ones are rejected with status 429.

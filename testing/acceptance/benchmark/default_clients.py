@@ -37,7 +37,7 @@ def has_large_uploads(result: Result) -> bool:
 
 
 def shares_uploads(result: Result) -> bool:
-    """Twice the PUT budget, because larger segments cost less, and the budget for small appends pays for some."""
+    """Twice the PUT budget, because larger segments cost less."""
     return result.growth["uploads"] <= SPARE_UPLOADS + 2 * PUTS_PER_SECOND * result.growth["seconds"]
 
 

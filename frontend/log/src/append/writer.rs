@@ -1,7 +1,8 @@
 //! Observes the requests of each writer, to tell whether slow responses would lower its throughput.
 //!
 //! A writer is a Kafka connection or an HTTP caller. It is *blocked* if it sends a request only in place of one that was
-//! answered, if its requests would not grow during a longer wait, and if it has been silent during such a wait.
+//! answered, if its requests would not grow during a longer wait, and if it has been silent during such a wait. A Kafka producer whose records
+//! have waited for seconds is blocked in any case.
 //!
 //! Design: `docs/dev/design/flush-policy.md`.
 
@@ -59,18 +60,28 @@ struct Slot(Writer);
 
 impl Writer {
     /// Adds a request of a Kafka connection.
-    pub(super) fn begin_request(&self, growth: Growth, expects_response: bool) -> PendingRequest {
+    pub(super) fn begin_request(&self, batching: &Batching, expects_response: bool) -> PendingRequest {
         let now = Instant::now();
         let mut window = self.window();
 
         // An application that waits for each record has one request in flight. Behind others, a small request shows only
         // that few records have arrived for its partitions.
-        let growth =
-            if growth == Growth::Unlikely && window.has_requests() { Growth::Possible } else { growth };
-        let feedback = window.add(now, growth);
+        let growth = match batching.growth() {
+            Growth::Unlikely if window.has_requests() => Growth::Possible,
+            growth => growth,
+        };
+        let by_window = window.add(now, growth);
         let sending = window.sending(now, expects_response);
 
-        let feedback = if expects_response { feedback } else { Feedback::OpenLoop };
+        // Whatever its settings, a producer that has fallen behind must not wait until its records expire.
+        window.uses_current_time |= batching.has_current_time;
+        let feedback = if !expects_response {
+            Feedback::OpenLoop
+        } else if window.uses_current_time && batching.is_overdue {
+            Feedback::Blocked
+        } else {
+            by_window
+        };
         PendingRequest { sending, feedback, _slots: vec![Arc::new(Slot(self.clone()))] }
     }
 
@@ -97,26 +108,4 @@ impl Drop for Slot {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_kafka_connection_is_blocked_with_full_batches_or_with_one_request_at_a_time() {
-        let is_blocked = async |window: usize, growth: Growth, expects_response: bool| {
-            let writer = Writer::default();
-            let mut requests = Vec::new();
-            for _ in 0..8 {
-                tokio::time::advance(Duration::from_millis(250)).await;
-                requests.clear();
-                requests.extend((0..window).map(|_| writer.begin_request(growth, expects_response)));
-            }
-            requests.iter().any(PendingRequest::is_blocked)
-        };
-
-        assert!(is_blocked(5, Growth::AtLimit, true).await && is_blocked(10, Growth::Backlog, true).await);
-        assert!(is_blocked(1, Growth::Unlikely, true).await && !is_blocked(5, Growth::Unlikely, true).await);
-        assert!(!is_blocked(1, Growth::Possible, true).await && !is_blocked(1, Growth::AtLimit, false).await);
-    }
-}
+mod tests;

@@ -165,14 +165,22 @@ async fn a_search_for_an_offset_plans_again_after_a_flush() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn records_that_are_trimmed_after_their_plan_are_not_reported_as_damaged() {
+/// A frontend with an empty cache, whose first read of inline slices comes just after the first of them is trimmed.
+async fn reader_behind_trim() -> Frontend {
     let writer = with_backlog().await;
     writer.metadata.apply_before_inline_read(Command::TrimPartition(TrimPartition {
         topic: TopicRef { name: "t".parse().unwrap(), id: None },
         partition: PartitionIndex(0),
         before: Offset(SLICE_RECORDS as u64),
     }));
-    let reader = writer.start_another().await;
-    reader.get("/v1/topics/t/partitions/0/records?offset=0").await.problem("offset_below_log_start");
+    writer.start_another().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_that_are_trimmed_after_their_plan_are_an_error_only_for_a_client_that_has_named_them() {
+    let path = "/v1/topics/t/partitions/0/records";
+    reader_behind_trim().await.get(&format!("{path}?offset=0")).await.problem("offset_below_log_start");
+
+    let earliest = reader_behind_trim().await.get(&format!("{path}?at=earliest")).await.ok();
+    assert_eq!(earliest["records"][0]["offset"], SLICE_RECORDS);
 }

@@ -68,7 +68,7 @@ async fn a_caller_with_pauses_and_a_loop_with_an_explicit_rate_learn_that_they_w
 
 #[tokio::test(start_paused = true)]
 async fn a_kafka_producer_with_a_full_window_gets_one_upload_for_each_window() {
-    let request = produce("a", batch(&[&"x".repeat(16_000)], Compression::None));
+    let request = produce("a", batch(&["x".repeat(1_000).as_str(); 16], Compression::None));
     for window in [1, 5] {
         let frontend = start(None).await;
         let mut kafka = KafkaClient::connect(&frontend).await;

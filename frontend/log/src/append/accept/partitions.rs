@@ -163,8 +163,7 @@ impl Accept {
 
             let mut batching = Batching::new(self.context.clock.wall());
             results.iter().flatten().for_each(|valid| valid.add_to(&mut batching));
-            let growth = batching.growth();
-            let request = self.begin_kafka_request(sender, growth, targets.first());
+            let request = self.begin_kafka_request(sender, &batching, targets.first());
 
             let memory = Arc::new(memory);
             let mut submissions = Vec::with_capacity(targets.len());
@@ -197,7 +196,7 @@ impl Accept {
                         }
                     },
                     content,
-                    can_grow: growth == Growth::Possible,
+                    can_grow: batching.growth() == Growth::Possible,
                     log_append_time,
                     submitted: Instant::now(),
                     metrics: Arc::clone(&self.context.metrics),
@@ -221,10 +220,10 @@ impl Accept {
     fn begin_kafka_request(
         &self,
         sender: KafkaSender<'_>,
-        growth: Growth,
+        batching: &Batching,
         first: Option<&Target>,
     ) -> PendingRequest {
-        let request = sender.writer.begin_request(growth, sender.expects_response);
+        let request = sender.writer.begin_request(batching, sender.expects_response);
         if let Some(target) = first.filter(|_| request.is_blocked()) {
             self.context.log_blocked_writer(&target.topic, sender.client, Some(sender.address));
         }

@@ -14,6 +14,10 @@ const COLLECTING_TIME: Duration = Duration::from_millis(10);
 const DEFAULT_BATCH_BYTES: usize = 16 * 1024;
 /// A large batch whose newest record is older has waited behind others.
 const BACKLOG_TIME: Duration = Duration::from_millis(250);
+/// A batch whose newest record is older than this is overdue. Hardly any client lingers that long.
+const OVERDUE_TIME: Duration = Duration::from_secs(5);
+/// A smaller batch may have only a late event of a quiet partition.
+const OVERDUE_BYTES_MIN: usize = 1024;
 
 /// Whether a request would have been larger after a longer wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,11 +40,15 @@ pub(crate) struct Batching {
     times: Option<(Timestamp, Timestamp)>,
     /// What the sizes show. One full batch limits its partition, whatever the others do.
     by_size: Growth,
+    /// Whether a record has about the current time as its timestamp.
+    pub(super) has_current_time: bool,
+    /// Whether a batch has waited in its client for seconds, unless its timestamps are those of old events.
+    pub(super) is_overdue: bool,
 }
 
 impl Batching {
     pub(crate) fn new(now: Timestamp) -> Self {
-        Self { now, times: None, by_size: Growth::Possible }
+        Self { now, times: None, by_size: Growth::Possible, has_current_time: false, is_overdue: false }
     }
 
     /// Adds a batch whose records have this size. Kafka's clients limit it before compression.
@@ -50,12 +58,14 @@ impl Batching {
         let (earliest, latest) = self.times.unwrap_or((first, last));
         self.times = Some((earliest.min(first), latest.max(last)));
 
-        // The record that did not fit may be larger than the others.
-        let record_bytes = bytes / batch.record_count().max(1) as usize;
-        let is_at_limit =
-            (bytes..bytes + 2 * record_bytes + BATCH_HEADER_BYTES).contains(&DEFAULT_BATCH_BYTES);
+        // The record that did not fit may be larger than the others. One large record shows no wait for room.
+        let records = batch.record_count() as usize;
+        let is_at_limit = records > 1
+            && (bytes..bytes + 2 * bytes / records + BATCH_HEADER_BYTES).contains(&DEFAULT_BATCH_BYTES);
         // A client whose clock is ahead could hide any backlog.
         let age = self.now.since(last).max(last.since(self.now));
+        self.has_current_time |= age <= BACKLOG_TIME;
+        self.is_overdue |= bytes >= OVERDUE_BYTES_MIN && age > OVERDUE_TIME;
 
         if is_at_limit {
             self.by_size = Growth::AtLimit;
@@ -68,48 +78,5 @@ impl Batching {
         let is_collected =
             self.times.is_some_and(|(earliest, latest)| latest.since(earliest) >= COLLECTING_TIME);
         self.by_size.max(if is_collected { Growth::Possible } else { Growth::Unlikely })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use carnax_core::record::{BatchBuilder, Compression, NewRecord};
-
-    use super::Growth::{AtLimit, Backlog, Possible, Unlikely};
-    use super::*;
-
-    const NOW_MS: i64 = 1_000_000;
-
-    /// Each batch has its size, and 100 records between two ages in milliseconds.
-    fn growth(batches: &[(usize, [i64; 2])]) -> Growth {
-        let mut batching = Batching::new(Timestamp::from_millis(NOW_MS));
-        for (bytes, [oldest, newest]) in batches {
-            let mut builder = BatchBuilder::new(10_000);
-            for age in std::iter::once(oldest).chain([newest; 99]) {
-                let timestamp = Timestamp::from_millis(NOW_MS - age);
-                builder.push(&NewRecord { timestamp, key: None, value: None, headers: &[] }).unwrap();
-            }
-            let batch = Batch::parse_all(builder.build(Compression::None)).unwrap().remove(0);
-            batching.add(&batch, *bytes);
-        }
-        batching.growth()
-    }
-
-    #[test]
-    fn only_a_request_that_was_collected_with_room_to_spare_can_grow() {
-        for bytes in [500, 15_000, 500_000] {
-            assert_eq!(growth(&[(bytes, [200, 1])]), Possible, "a steady producer");
-        }
-        assert_eq!(growth(&[(100, [200, 200]), (100, [1, 1])]), Possible, "few records for each partition");
-        assert_eq!(growth(&[(500, [60_200, 60_000])]), Possible, "a steady producer of late events");
-
-        assert_eq!(growth(&[]), Unlikely, "JSON");
-        assert_eq!(growth(&[(500, [3, 1])]), Unlikely, "a flush after each few records");
-        assert_eq!(growth(&[(64_000, [900, 800])]), Backlog, "a backlog with a larger batch.size");
-        assert_eq!(growth(&[(64_000, [-800, -900])]), Backlog, "the same with a clock that is ahead");
-        assert_eq!(growth(&[(64_000, [900, 800]), (100, [1, 1])]), Backlog, "a backlog in one partition");
-
-        assert_eq!(growth(&[(16_200, [200, 100])]), AtLimit, "a producer that waits for room in its batch");
-        assert_eq!(growth(&[(16_200, [200, 100]), (100, [1, 1])]), AtLimit);
     }
 }

@@ -15,6 +15,9 @@ use super::{Feedback, Growth, Sending};
 
 /// The time after a response in which a request counts as its successor.
 const REFILL_TIME: Duration = Duration::from_millis(60);
+/// The same for a request with a full batch. It is no coincidence, so its client may be far away or busy. A slower
+/// client gains nothing from more than four uploads per second.
+const FULL_REFILL_TIME: Duration = Duration::from_millis(250);
 /// A writer is a closed loop once it has refilled its window this often. Independent requests do so a few times by chance.
 const REFILLS_MIN: usize = 4;
 /// The refills that are remembered. It is more than twice the minimum, so that one late request changes nothing.
@@ -43,12 +46,16 @@ pub(in crate::append) struct Window {
     /// When all requests in the window last had one.
     full_at: Option<Instant>,
     continued_at: Option<Instant>,
+    /// Whether the writer has given a record the current time, so that the age of its records shows their wait.
+    pub(super) uses_current_time: bool,
 }
 
 impl Window {
     /// Adds a request, and returns what it shows of the writer.
     pub(in crate::append) fn add(&mut self, now: Instant, growth: Growth) -> Feedback {
-        while self.responses.pop_front_if(|answered| *answered + REFILL_TIME < now).is_some() {}
+        let was_full = self.full_at.is_some_and(|at| now < at + FULL_TIME);
+        let refill_time = if was_full || growth >= Growth::Backlog { FULL_REFILL_TIME } else { REFILL_TIME };
+        while self.responses.pop_front_if(|answered| *answered + refill_time < now).is_some() {}
         // The newest response is replaced, so that those expire which the writer has not needed.
         let follows_response = self.responses.pop_back().is_some();
         self.in_flight += 1;
@@ -59,9 +66,8 @@ impl Window {
         if self.full_requests >= size {
             self.full_at = Some(now);
         }
-        let can_grow = growth == Growth::Possible && self.full_at.is_none_or(|at| at + FULL_TIME <= now);
 
-        let is_successor = follows_response && !can_grow;
+        let is_successor = follows_response && (was_full || growth != Growth::Possible);
         self.successors =
             if is_successor { (self.successors + 1).min(REFILLS_MAX * size) } else { self.successors / 2 };
 

@@ -92,7 +92,12 @@ impl Fetch {
                     request.from = FetchFrom::Offset(read.next_offset);
                     request.max_bytes = share.max(HOLE_READ_BYTES_MIN);
                 }
-                Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => {}
+                Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => {
+                    // The first record may have been trimmed, which is no error for a client that has named no offset.
+                    if target.is_from_earliest {
+                        request.from = FetchFrom::Earliest;
+                    }
+                }
                 // A read fails only before its first batch, so a reader can continue after the first slice.
                 Err(ReadFailure::Missing(error)) if missing.contains(&error) => {
                     let next_offset = plan.slices.first().map(|slice| slice.end_offset);
