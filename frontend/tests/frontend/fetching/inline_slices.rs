@@ -181,6 +181,8 @@ async fn records_that_are_trimmed_after_their_plan_are_an_error_only_for_a_clien
     let path = "/v1/topics/t/partitions/0/records";
     reader_behind_trim().await.get(&format!("{path}?offset=0")).await.problem("offset_below_log_start");
 
-    let earliest = reader_behind_trim().await.get(&format!("{path}?at=earliest")).await.ok();
-    assert_eq!(earliest["records"][0]["offset"], SLICE_RECORDS);
+    for position in ["at=earliest", "last=1000"] {
+        let fetched = reader_behind_trim().await.get(&format!("{path}?{position}")).await.ok();
+        assert_eq!(fetched["records"][0]["offset"], SLICE_RECORDS, "{position}");
+    }
 }

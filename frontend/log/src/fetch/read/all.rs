@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::{FetchFrom, FetchPlan, SliceRef};
 use futures::{FutureExt, StreamExt};
@@ -92,12 +93,7 @@ impl Fetch {
                     request.from = FetchFrom::Offset(read.next_offset);
                     request.max_bytes = share.max(HOLE_READ_BYTES_MIN);
                 }
-                Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => {
-                    // The first record may have been trimmed, which is no error for a client that has named no offset.
-                    if target.is_from_earliest {
-                        request.from = FetchFrom::Earliest;
-                    }
-                }
+                Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => {}
                 // A read fails only before its first batch, so a reader can continue after the first slice.
                 Err(ReadFailure::Missing(error)) if missing.contains(&error) => {
                     let next_offset = plan.slices.first().map(|slice| slice.end_offset);
@@ -105,7 +101,14 @@ impl Fetch {
                 }
                 Err(failure) => return Err(failure.into_problem()),
             }
-            new_plan = Some(self.plan(&request, &mut topic).await?);
+
+            new_plan = Some(match self.plan(&request, &mut topic).await {
+                Err(problem) if problem.code == ErrorCode::OffsetBelowLogStart && target.accepts_trims => {
+                    request.from = FetchFrom::Earliest;
+                    self.plan(&request, &mut topic).await?
+                }
+                planned => planned?,
+            });
         }
     }
 }
