@@ -61,7 +61,8 @@ impl Content {
             let parts = unit.parts.iter().filter(|part| !part.encoded_by_frontend);
             parts.flat_map(|part| &part.batches).for_each(|batch| batching.add(batch, batch.bytes().len()));
         }
-        batching.growth()
+        // The default size is that of Kafka's clients.
+        batching.growth(false)
     }
 
     /// Whether all topics with records have `append.durability=quorum`.

@@ -51,6 +51,8 @@ pub(crate) enum Feedback {
 pub(crate) struct PendingRequest {
     pub(crate) sending: Sending,
     pub(crate) feedback: Feedback,
+    /// Whether the batches of a Kafka request would have been larger after a longer wait.
+    pub(crate) can_grow: bool,
     _slots: Vec<Arc<Slot>>,
 }
 
@@ -63,10 +65,13 @@ impl Writer {
     pub(super) fn begin_request(&self, batching: &Batching, expects_response: bool) -> PendingRequest {
         let now = Instant::now();
         let mut window = self.window();
+        window.uses_current_time |= batching.has_current_time;
+        window.exceeds_default |= batching.exceeds_default;
+        let own_growth = batching.growth(!window.exceeds_default);
 
         // An application that waits for each record has one request in flight. Behind others, a small request shows only
         // that few records have arrived for its partitions.
-        let growth = match batching.growth() {
+        let growth = match own_growth {
             Growth::Unlikely if window.has_requests() => Growth::Possible,
             growth => growth,
         };
@@ -74,7 +79,6 @@ impl Writer {
         let sending = window.sending(now, expects_response);
 
         // Whatever its settings, a producer that has fallen behind must not wait until its records expire.
-        window.uses_current_time |= batching.has_current_time;
         let feedback = if !expects_response {
             Feedback::OpenLoop
         } else if window.uses_current_time && batching.is_overdue {
@@ -82,7 +86,8 @@ impl Writer {
         } else {
             by_window
         };
-        PendingRequest { sending, feedback, _slots: vec![Arc::new(Slot(self.clone()))] }
+        let can_grow = own_growth == Growth::Possible;
+        PendingRequest { sending, feedback, can_grow, _slots: vec![Arc::new(Slot(self.clone()))] }
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {

@@ -40,7 +40,7 @@ use crate::append::context::draining;
 use crate::append::key_fit::key_moduli;
 use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
-use crate::append::writer::{Batching, Growth, PendingRequest, Writer};
+use crate::append::writer::{Batching, PendingRequest, Writer};
 
 pub use crate::append::partition_append::PartitionAppend;
 
@@ -196,7 +196,7 @@ impl Accept {
                         }
                     },
                     content,
-                    can_grow: batching.growth() == Growth::Possible,
+                    can_grow: request.can_grow,
                     log_append_time,
                     submitted: Instant::now(),
                     metrics: Arc::clone(&self.context.metrics),

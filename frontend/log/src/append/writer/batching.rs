@@ -15,7 +15,7 @@ const DEFAULT_BATCH_BYTES: usize = 16 * 1024;
 /// A large batch whose newest record is older has waited behind others.
 const BACKLOG_TIME: Duration = Duration::from_millis(250);
 /// A batch whose newest record is older than this is overdue. Hardly any client lingers that long.
-const OVERDUE_TIME: Duration = Duration::from_secs(5);
+const OVERDUE_TIME: Duration = Duration::from_secs(3);
 /// A smaller batch may have only a late event of a quiet partition.
 const OVERDUE_BYTES_MIN: usize = 1024;
 
@@ -38,8 +38,11 @@ pub(crate) struct Batching {
     now: Timestamp,
     /// The earliest first timestamp of a batch, and the latest timestamp.
     times: Option<(Timestamp, Timestamp)>,
-    /// What the sizes show. One full batch limits its partition, whatever the others do.
-    by_size: Growth,
+    /// Whether a batch has no room within the default size. One full batch limits its partition, whatever the others do.
+    is_at_limit: bool,
+    has_backlog: bool,
+    /// Whether a batch of several records is larger than the default size, so that its client has another limit.
+    pub(super) exceeds_default: bool,
     /// Whether a record has about the current time as its timestamp.
     pub(super) has_current_time: bool,
     /// Whether a batch has waited in its client for seconds, unless its timestamps are those of old events.
@@ -48,7 +51,15 @@ pub(crate) struct Batching {
 
 impl Batching {
     pub(crate) fn new(now: Timestamp) -> Self {
-        Self { now, times: None, by_size: Growth::Possible, has_current_time: false, is_overdue: false }
+        Self {
+            now,
+            times: None,
+            is_at_limit: false,
+            has_backlog: false,
+            exceeds_default: false,
+            has_current_time: false,
+            is_overdue: false,
+        }
     }
 
     /// Adds a batch whose records have this size. Kafka's clients limit it before compression.
@@ -60,23 +71,27 @@ impl Batching {
 
         // The record that did not fit may be larger than the others. One large record shows no wait for room.
         let records = batch.record_count() as usize;
-        let is_at_limit = records > 1
+        self.is_at_limit |= records > 1
             && (bytes..bytes + 2 * bytes / records + BATCH_HEADER_BYTES).contains(&DEFAULT_BATCH_BYTES);
+        self.exceeds_default |= records > 1 && bytes > DEFAULT_BATCH_BYTES;
+
         // A client whose clock is ahead could hide any backlog.
         let age = self.now.since(last).max(last.since(self.now));
         self.has_current_time |= age <= BACKLOG_TIME;
         self.is_overdue |= bytes >= OVERDUE_BYTES_MIN && age > OVERDUE_TIME;
-
-        if is_at_limit {
-            self.by_size = Growth::AtLimit;
-        } else if bytes >= DEFAULT_BATCH_BYTES / 2 && age > BACKLOG_TIME {
-            self.by_size = self.by_size.max(Growth::Backlog);
-        }
+        self.has_backlog |= bytes >= DEFAULT_BATCH_BYTES / 2 && age > BACKLOG_TIME;
     }
 
-    pub(crate) fn growth(&self) -> Growth {
-        let is_collected =
-            self.times.is_some_and(|(earliest, latest)| latest.since(earliest) >= COLLECTING_TIME);
-        self.by_size.max(if is_collected { Growth::Possible } else { Growth::Unlikely })
+    /// Judges the request. `has_default_limit` tells whether its client may have the default `batch.size`.
+    pub(crate) fn growth(&self, has_default_limit: bool) -> Growth {
+        if self.is_at_limit && has_default_limit {
+            Growth::AtLimit
+        } else if self.has_backlog {
+            Growth::Backlog
+        } else if self.times.is_some_and(|(earliest, latest)| latest.since(earliest) >= COLLECTING_TIME) {
+            Growth::Possible
+        } else {
+            Growth::Unlikely
+        }
     }
 }

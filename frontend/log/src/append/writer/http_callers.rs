@@ -55,7 +55,7 @@ impl HttpCallers {
         }
 
         // Its concurrent requests may come from independent threads, each of which waits.
-        PendingRequest { sending: Sending::Waits, feedback, _slots: slots }
+        PendingRequest { sending: Sending::Waits, feedback, can_grow: false, _slots: slots }
     }
 }
 

@@ -28,7 +28,7 @@ fn batching(batches: &[(usize, [i64; 2])]) -> Batching {
 
 #[test]
 fn only_a_request_that_was_collected_with_room_to_spare_can_grow() {
-    let growth = |batches: &[(usize, [i64; 2])]| batching(batches).growth();
+    let growth = |batches: &[(usize, [i64; 2])]| batching(batches).growth(true);
     for bytes in [500, 15_000, 500_000] {
         assert_eq!(growth(&[(bytes, [200, 1])]), Possible, "a steady producer");
     }
@@ -83,4 +83,11 @@ async fn a_producer_that_has_fallen_behind_is_blocked_whatever_its_batch_size() 
     assert!(is_blocked(&[(4_000, [6_080, 6_000]), (100, [1, 1])], true));
     assert!(!is_blocked(&[(100, [6_080, 6_000]), (4_000, [80, 1])], true), "a late event");
     assert!(!is_blocked(&[(4_000, [6_080, 6_000])], false), "acks=0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_with_a_larger_batch_size_has_room_at_the_default_size() {
+    let writer = Writer::default();
+    let can_grow = |bytes: usize| writer.begin_request(&batching(&[(bytes, [80, 1])]), true).can_grow;
+    assert_eq!([16_200, 50_000, 16_200].map(can_grow), [false, true, true]);
 }

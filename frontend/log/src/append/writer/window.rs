@@ -48,6 +48,8 @@ pub(in crate::append) struct Window {
     continued_at: Option<Instant>,
     /// Whether the writer has given a record the current time, so that the age of its records shows their wait.
     pub(super) uses_current_time: bool,
+    /// Whether the writer has sent a batch above the default size.
+    pub(super) exceeds_default: bool,
 }
 
 impl Window {
