@@ -17,7 +17,7 @@ use super::subjects::Subjects;
 use super::submission::{BATCH_FOOTER_BYTES, Content, SharedRecords, Submission};
 use super::topic_batch_builder::TopicBatchBuilder;
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
-use super::writer::Sending;
+use super::writer::{Feedback, Sending};
 
 const OPEN_BATCHES_MAX: usize = limits::SEGMENT_BATCHES_MAX / 2;
 /// Upper bound of the size of an object without batches.
@@ -31,8 +31,8 @@ pub(crate) struct SegmentSummary {
     pub(crate) bytes: u64,
     /// Whether its part of the commit command has no room for another unit.
     pub(crate) is_at_commit_limit: bool,
-    /// Whether it has an append of a blocked writer.
-    pub(crate) is_blocked: bool,
+    /// The strongest dependence of one of its writers on responses.
+    pub(crate) feedback: Feedback,
     /// Whether all its appends were sent before earlier responses.
     pub(crate) is_pipelined: bool,
     /// Upper bound of the bytes for `quorum` topics from writers that wait for their responses.
@@ -143,7 +143,7 @@ impl OpenSegment {
         if self.is_empty() {
             self.summary = SegmentSummary { opened_at: now, is_pipelined: true, ..SegmentSummary::default() };
         }
-        self.summary.is_blocked |= request.is_blocked();
+        self.summary.feedback = self.summary.feedback.max(request.feedback);
         self.summary.is_pipelined &= request.sending != Sending::Waits;
         if content.has_quorum() && request.sending != Sending::Continues {
             self.summary.awaited_bytes += content.object_bytes_max();

@@ -23,7 +23,7 @@ use carnax_frontend_base::config::{AppendSettings, PutBudget};
 use self::successors::Successors;
 use self::token_bucket::TokenBucket;
 use super::accumulate::SegmentSummary;
-use super::writer::Sending;
+use super::writer::{Feedback, Sending};
 
 /// The largest inline segment. Above this size, an upload costs less than the traffic between the metadata nodes.
 pub(super) const INLINE_BYTES_MAX: u64 = limits::INLINE_SEGMENT_BYTES_MAX as u64;
@@ -107,7 +107,7 @@ impl Tariff {
     pub(super) fn from_segment(segment: &SegmentSummary) -> Self {
         // These appends would be inline if they were smaller, so they must not wait longer than those of a blocked writer.
         let has_large_awaited = segment.awaited_bytes > INLINE_BYTES_MAX;
-        if segment.is_blocked || has_large_awaited { Self::Blocked } else { Self::Shared }
+        if segment.feedback == Feedback::Blocked || has_large_awaited { Self::Blocked } else { Self::Shared }
     }
 }
 
@@ -169,9 +169,10 @@ impl FlushPolicy {
             return Duration::ZERO;
         }
 
-        let wait_max =
-            if self.shared_price.is_zero() { SHARING_MAX } else { SHARING_MAX.min(self.shared_price) };
-        let latest = segment.opened_at + wait_max;
+        // A high rate asks for short waits. But closed loops are faster if their windows stay together.
+        let is_hurried = segment.feedback == Feedback::OpenLoop && !self.shared_price.is_zero();
+        let latest =
+            segment.opened_at + if is_hurried { SHARING_MAX.min(self.shared_price) } else { SHARING_MAX };
         if earlier.unacknowledged > 0 { latest } else { self.upload_successors.awaited_until().min(latest) }
     }
 

@@ -95,7 +95,7 @@ proptest! {
         let paid = ceiling * (SECONDS + BURST.as_secs()) + outcome.bytes.div_ceil(FREE_BYTES);
         prop_assert!(outcome.uploads <= paid, "{:?}", outcome);
 
-        let wait_max = Duration::from_secs(1) / explicit_rate.unwrap_or(4);
+        let wait_max = Duration::from_secs(1) / explicit_rate.unwrap_or(4).min(4);
         prop_assert!(outcome.longest_wait <= wait_max + MILLISECOND, "{:?}", outcome);
     }
 }
@@ -124,9 +124,20 @@ fn a_segment_waits_for_one_mebibyte_per_upload_in_progress() {
 }
 
 #[test]
+fn a_high_rate_shortens_the_wait_for_the_previous_upload_except_for_closed_loops() {
+    let policy = policy(|settings| settings.puts_per_second = Some(200.0));
+    let busy = EarlierUploads { unacknowledged: 1, ..IDLE };
+    let of_loop = SegmentSummary { feedback: Feedback::ClosedLoop, ..segment(1) };
+
+    assert_eq!(policy.close_upload(MILLISECOND, &segment(1), busy), Close::At(5 * MILLISECOND));
+    assert_eq!(policy.close_upload(MILLISECOND, &of_loop, busy), Close::At(SHARING_MAX));
+}
+
+#[test]
 fn a_linger_is_fixed_for_all_writers() {
     let policy = policy(|settings| settings.linger = Some(300 * MILLISECOND));
-    let blocked = SegmentSummary { opened_at: 50 * MILLISECOND, is_blocked: true, ..segment(FREE_BYTES) };
+    let blocked =
+        SegmentSummary { opened_at: 50 * MILLISECOND, feedback: Feedback::Blocked, ..segment(FREE_BYTES) };
     let busy = EarlierUploads { unacknowledged: 3, ..IDLE };
     assert_eq!(policy.close_upload(100 * MILLISECOND, &blocked, IDLE), Close::At(350 * MILLISECOND));
     assert_eq!(policy.close_upload(350 * MILLISECOND, &blocked, busy), Close::Now);

@@ -133,7 +133,7 @@ pub(super) fn run(mut policy: FlushPolicy, clients: &[Client], seed: u64) -> Out
                 open.summary.opened_at = now;
             }
             open.summary.bytes += bytes;
-            open.summary.is_blocked |= feedback == Feedback::Blocked;
+            open.summary.feedback = open.summary.feedback.max(feedback);
             open.appends.push((position, feedback));
         }
 
