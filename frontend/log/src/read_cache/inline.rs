@@ -92,7 +92,7 @@ impl ReadCache {
         });
 
         let calls = divide_into_calls(missing.copied()).into_iter();
-        PreparedCalls { _calls: calls.map(|slices| self.create_call(&mut state, client, slices)).collect() }
+        PreparedCalls { _calls: calls.map(|slices| self.create_call(&mut state, client, &slices)).collect() }
     }
 
     /// Joins or creates the call for a slice. Returns it with the position of the slice.
@@ -104,7 +104,7 @@ impl ReadCache {
         let mut state = self.state();
         let pending = state.inline_reads.get(&cache_key(slice.segment, slice.bytes));
         let joined = pending.and_then(|pending| Some((pending.call.upgrade()?, pending.index)));
-        joined.unwrap_or_else(|| (self.create_call(&mut state, client, vec![slice]), 0))
+        joined.unwrap_or_else(|| (self.create_call(&mut state, client, &[slice]), 0))
     }
 
     /// Creates a call that other readers can join. It must not be dropped while the state is locked.
@@ -112,10 +112,10 @@ impl ReadCache {
         self: &Arc<Self>,
         state: &mut State,
         client: &Arc<MetadataClient>,
-        slices: Vec<SliceRef>,
+        slices: &[SliceRef],
     ) -> Shared<CallFuture> {
         self.metrics.cache_misses.inc_by(slices.len() as u64);
-        let running = RunningCall { cache: Arc::clone(self), slices: slices.clone() };
+        let running = RunningCall { cache: Arc::clone(self), slices: slices.to_vec() };
         let call = running.send(Arc::clone(client)).boxed().shared();
 
         let weak = call.downgrade().expect("not polled yet");
