@@ -21,7 +21,6 @@ pub(crate) mod membership;
 mod mirrors;
 mod producers;
 mod queues;
-mod repeated_calls;
 mod scrape;
 mod start;
 mod tables;

@@ -56,7 +56,6 @@ mod queue;
 pub mod quota;
 mod registry;
 pub mod released;
-mod repeated;
 pub mod schedule;
 mod settings;
 pub mod standby;
@@ -131,7 +130,6 @@ pub use self::queue::single::{
 pub use self::queue::*;
 pub use self::registry::*;
 pub use self::released::{CommitExtendedSegments, CreateScramToken, PutQueueWakeup, UnitExtension};
-pub use self::repeated::*;
 pub use self::schedule::{RefillSchedule, ScheduleRefilled};
 pub use self::settings::*;
 pub use self::table::job::*;

@@ -141,8 +141,7 @@ impl Handle {
         self.propose_request(request).await
     }
 
-    /// Whether a linearizable state shows that the offset commit would succeed without a change.
-    pub(super) async fn confirm_unchanged(&self, request: &CommitOffsets) -> Result<bool, Problem> {
+    async fn confirm_unchanged(&self, request: &CommitOffsets) -> Result<bool, Problem> {
         // The local state spares other commits the cost of a read.
         if !is_commit_unchanged(&self.raft().state().state, request, self.log_time()) {
             return Ok(false);

@@ -2,7 +2,6 @@
 
 mod classic;
 mod descriptions;
-mod idle;
 mod offsets;
 mod sizes;
 

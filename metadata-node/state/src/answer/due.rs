@@ -1,7 +1,7 @@
 //! Which maintenance jobs are due, and which job a worker gets.
 //!
-//! The leader scans the partitions of its [agenda](super::Agenda) once every [`DueWork::PERIOD`], and answers all workers
-//! from the result. An outdated result only costs an empty job or a short wait.
+//! The scan visits every partition, so the leader runs it once every [`DueWork::PERIOD`] and answers all workers from
+//! the result. An outdated result only costs an empty job or a short wait.
 //!
 //! Design: `docs/dev/design/garbage-collection.md`.
 
@@ -18,13 +18,14 @@ use super::job::{deletable, deletable_from, deletable_pages, next_deletion};
 use super::key_erasure::due_erasures;
 use super::merge::{MergePlanner, Run};
 use super::page::slices_to_page;
+use super::partitions::partitions_from;
 use super::queue::due_dead_letters;
 use super::table::DueTables;
 use crate::State;
 use crate::log::partition::Slice;
 
 /// The result of one scan of the state, and the jobs that were assigned since.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct DueWork {
     /// Log time of the scan.
     scanned: Timestamp,
@@ -41,7 +42,7 @@ pub struct DueWork {
 }
 
 /// The due work of one kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 struct Found {
     since: Timestamp,
     backlog: u64,
@@ -73,8 +74,7 @@ impl DueWork {
         Self::find_with(&mut MergePlanner::default(), state, now, archived)
     }
 
-    /// Same as [`find`](Self::find), but the slices that a planner has given to workers are not due, and only the
-    /// partitions of its agenda are visited.
+    /// Same as [`find`](Self::find), but the slices that a planner has given to workers are not due.
     pub fn find_with(planner: &mut MergePlanner, state: &State, now: Timestamp, archived: LogIndex) -> Self {
         let tables = DueTables::find(state, now, archived);
         let mut due = Self {
@@ -87,17 +87,14 @@ impl DueWork {
         };
         let mut merges = MergeTotals::default();
         let mut compactions = Vec::new();
-        planner.agenda.begin_scan(state);
-        let mut backlog = planner.backlog(state, now);
-
-        // The search borrows the planner.
-        let mut agenda = std::mem::take(&mut planner.agenda);
+        let backlog = planner.backlog(state, now);
         let search = planner.search(state, now);
-        for partition in agenda.due(state, now) {
+        for partition in partitions_from(state, None) {
             if let Some(run) = search.run_of(partition, true) {
                 due.add(JobKind::Merge, append_time(state, &run.slices));
                 merges.add(&run);
-                backlog.partitions.remove(&partition.on);
+            } else if let Some(since) = backlog.partitions.get(&partition.on) {
+                due.add(JobKind::Merge, *since);
             }
             if let Some(candidate) = compaction_candidate(state, partition, now) {
                 due.add(JobKind::CompactKeys, candidate.due_since);
@@ -105,13 +102,6 @@ impl DueWork {
             }
             if let Some(slices) = slices_to_page(state, partition) {
                 due.add(JobKind::PageOut, append_time(state, &slices));
-            }
-        }
-        planner.agenda = agenda;
-
-        for (on, since) in &backlog.partitions {
-            if state.topics.get(on.topic).is_some() {
-                due.add(JobKind::Merge, *since);
             }
         }
         for (since, _) in due_erasures(state, now) {

@@ -6,8 +6,7 @@ use carnax_metadata_state::State;
 use carnax_metadata_state::answer::{self, SentTails};
 use carnax_metadata_state::invariant::{Ledger, Records};
 use carnax_rpc::{
-    FetchFrom, FetchPlan, PlanFetch, PlanFetches, ReadInlineSlices, SliceRef, TailFetch, Tails, TopicRef,
-    WatchPartitions, WatchedSubject,
+    FetchFrom, PlanFetch, PlanFetches, TailFetch, Tails, TopicRef, WatchPartitions, WatchedSubject,
 };
 
 use crate::change::{Checked, require};
@@ -80,11 +79,11 @@ impl Feed {
                 max_slices: 100,
                 takes_inline: true,
             };
-            let request = PlanFetches { fetches: vec![query], uncommitted };
-            let mut expected = answer::plan_fetches(state, &request).plans.remove(0);
+            let expected = answer::plan_fetches(state, &PlanFetches { fetches: vec![query], uncommitted })
+                .plans
+                .remove(0);
             // A tail keeps the bytes of a slice whose object has reached the store since.
-            if let Ok(expected) = &mut expected {
-                attach_bytes(state, on, &mut expected.plan);
+            if let Ok(expected) = &expected {
                 let inline = &expected.plan.inline;
                 found
                     .plan
@@ -96,15 +95,5 @@ impl Feed {
             })?;
         }
         Ok(())
-    }
-}
-
-/// Reads the inline bytes that a plan lacks, because a tail has all of them.
-fn attach_bytes(state: &State, on: TopicPartition, plan: &mut FetchPlan) {
-    for inline in plan.inline.iter_mut().filter(|inline| inline.bytes.is_none()) {
-        let slices = plan.slices.iter().filter(|slice| slice.base_offset == inline.base_offset);
-        let request = ReadInlineSlices { slices: slices.map(|slice| SliceRef::new(on, slice)).collect() };
-        inline.bytes =
-            answer::read_inline_slices(state, &request).ok().and_then(|mut found| found.slices.pop()?);
     }
 }

@@ -12,9 +12,8 @@ use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Accept, no_result};
-use crate::append::submission::{Content, Submission};
+use crate::append::submission::{Content, Sending, Submission};
 use crate::append::unit::Unit;
-use crate::append::writer::PendingRequest;
 
 #[derive(Debug)]
 pub struct PartitionCopy {
@@ -51,7 +50,7 @@ impl Accept {
                         memory,
                         token: None,
                         cause: Cause::current(),
-                        request: PendingRequest::default(),
+                        sending: Sending::Continues,
                     });
                 }
                 results.push(async move {
