@@ -68,8 +68,9 @@ x-frontend-environment: &frontend-environment
   CARNAX_ACCESS: open-to-the-network
   CARNAX_METADATA: *nodes
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"
-  # Returns memory to the system after large requests.
+  # Returns large buffers to the system, and keeps small ones for reuse.
   MALLOC_MMAP_THRESHOLD_: "1048576"
+  MALLOC_TRIM_THRESHOLD_: "4194304"
 
 services:
   s3:

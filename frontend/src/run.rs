@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use carnax_frontend_base::access::admission::RequestLimiter;
 use carnax_frontend_base::bucket_check::BucketCheck;
-use carnax_frontend_base::config::{AccessRule, AppendSettings, Role, Settings, TokenRequirement};
+use carnax_frontend_base::config::{AccessRule, Role, Settings, TokenRequirement};
 use carnax_frontend_base::health::{Health, ObservedStore};
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_base::metadata_client::feed::CommitFeed;
@@ -125,7 +125,8 @@ async fn run_until(
     tracing::info!(%address, object_store = %settings.object_store, "frontend started");
     let (services, store) = (Arc::clone(&frontend.services), Arc::clone(&frontend.store));
     let feed_openings = frontend.feed_openings.clone();
-    let monitor = Monitor { services, store, feed_openings, serves_kafka: kafka.is_some() };
+    let feature_level = tokio::sync::watch::Sender::default();
+    let monitor = Monitor { services, store, feed_openings, serves_kafka: kafka.is_some(), feature_level };
     let monitor = tokio::spawn(frontend.closing.clone().run_until_cancelled_owned(monitor.run()));
     let server = tokio::spawn(frontend.server().serve(frontend.tls.listener(listener)));
     let worker = tokio::spawn(run_workers(
@@ -244,10 +245,8 @@ impl Frontend {
         let topics = Topics::new(Arc::clone(&client), Arc::clone(&clock), settings.calls.topic_cache);
         let topics = Arc::new(topics);
         let context = Arc::new(AppendContext {
-            settings: AppendSettings {
-                puts_per_second: settings.append.put_rate(&settings.object_store),
-                ..settings.append.clone()
-            },
+            settings: settings.append.clone(),
+            put_budget: settings.append.put_budget(&settings.object_store),
             try_timeout: settings.calls.try_timeout,
             bugs: settings.deliberate_bugs,
             name: name.to_owned(),
@@ -263,7 +262,8 @@ impl Frontend {
             usage: Arc::clone(&usage),
             upload_load: Arc::new(UploadLoad::new(settings.append.uploads_max)),
             quotas: Arc::new(QuotaLimiter::new(Arc::clone(&clock), Arc::clone(&metrics))),
-            slow_writers: Default::default(),
+            http_callers: Default::default(),
+            blocked_log: Default::default(),
             tasks: uploads.clone(),
             in_progress: appends.clone(),
             draining: draining.clone(),

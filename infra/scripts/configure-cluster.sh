@@ -134,6 +134,7 @@ CARNAX_METADATA=$addresses
 $(object_store "$target")
 $(tls frontend)
 MALLOC_MMAP_THRESHOLD_=1048576
+MALLOC_TRIM_THRESHOLD_=4194304
 SETTINGS
   [[ $low_latency == false ]] || echo CARNAX_INLINE_BYTES_PER_SECOND=2MiB >>"$target/frontend.env"
 }

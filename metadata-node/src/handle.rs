@@ -21,6 +21,7 @@ pub(crate) mod membership;
 mod mirrors;
 mod producers;
 mod queues;
+mod repeated_calls;
 mod scrape;
 mod start;
 mod tables;

@@ -31,6 +31,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let calls = visit_requests(Calls { router: Router::new(), handle })
         .query::<rpc::DescribeTopic>(answer::describe_topic)
         .query::<rpc::DescribeHoles>(answer::describe_holes)
+        .query::<rpc::ReadInlineSlices>(answer::read_inline_slices)
         .query::<rpc::FindUnexpired>(answer::find_unexpired)
         .query::<rpc::keys::LocateKey>(answer::locate_key)
         .query::<rpc::ListTopics>(answer::list_topics)
@@ -83,11 +84,12 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::JoinClassicGroup => join_classic_group,
         rpc::SyncClassicGroup => sync_classic_group,
         rpc::HeartbeatClassicGroup => heartbeat_classic_group,
+        rpc::RepeatCalls => repeat_calls,
         rpc::ReportFrontend => report_frontend,
         rpc::DescribeProgress => describe_progress,
         rpc::DescribeName => describe_name,
         rpc::ListFrontends => list_frontends,
-        rpc::ExchangeNotices => exchange_notices,
+        rpc::ExchangeNotices => notices,
         rpc::TakeJob => take_job,
         rpc::FindOrphans => find_orphans,
         rpc::FindOrphanTables => find_orphan_tables,

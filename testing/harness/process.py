@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import threading
+import time
 from collections import Counter
 
 from harness.waiting import DEADLINE_SECONDS
@@ -73,7 +74,8 @@ class Process:
 
     def cpu_seconds(self, with_children: bool = False) -> float:
         pids = self.family() if with_children else [self.running().pid]
-        return sum(int(ticks) for pid in pids for ticks in status(pid)[11:13]) / os.sysconf("SC_CLK_TCK")
+        # These are the ids of clock_getcpuclockid(3). The ticks in /proc are too coarse for idle servers.
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
     def wake_ups(self) -> Counter[str]:
         """How often each thread has slept. A thread takes its count with it when it ends."""

@@ -28,6 +28,8 @@ REQUEST_SECONDS = 10.0
 # The arguments of the test server, or the variables of a store that already runs.
 StoreOptions = Sequence[str] | dict[str, str]
 S3_LATENCY = ("--latency", "s3")
+# The values of the deployment templates, on which the memory limits of a frontend rely.
+ALLOCATOR_SETTINGS = {"MALLOC_MMAP_THRESHOLD_": "1048576", "MALLOC_TRIM_THRESHOLD_": "4194304"}
 
 
 class Server(Process):

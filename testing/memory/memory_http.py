@@ -22,7 +22,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from harness.servers import Server, on_folder
+from harness.servers import ALLOCATOR_SETTINGS, Server, on_folder
 
 MIB = 1 << 20
 BODY_BYTES = 16 * MIB
@@ -177,11 +177,11 @@ def send(frontend: Server, request: Request, together: threading.Barrier | None 
 
 
 def restart(frontend: Server) -> None:
-    """Starts a new process on two cores, with the allocator setting of the deployment templates."""
+    """Starts a new process on two cores, with the allocator settings of the deployment templates."""
     frontend.kill()
     cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[:CORES]))
     frontend.prefix = ["taskset", "-c", cores]
-    frontend.settings["MALLOC_MMAP_THRESHOLD_"] = str(MIB)
+    frontend.settings |= ALLOCATOR_SETTINGS
     frontend.start()
     frontend.wait_until_ready()
 

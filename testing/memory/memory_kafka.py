@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from harness.servers import Server, on_folder
+from harness.servers import ALLOCATOR_SETTINGS, Server, on_folder
 
 MIB = 1024 * 1024
 ELEMENTS_MAX = 200_000
@@ -330,7 +330,7 @@ def main() -> None:
         parser.error(f"no kind matches {arguments.only!r}")
     with on_folder(arguments.programs, 1, "--kafka-session-ms", "3000") as cluster:
         frontend, address = cluster.frontends[0], cluster.bootstrap_servers()
-        frontend.settings["MALLOC_MMAP_THRESHOLD_"] = str(MIB)
+        frontend.settings |= ALLOCATOR_SETTINGS
         prepare(frontend, address)
         print(f"{'kind (sizes in bytes, memory in MiB)':38}   request  response answered  idle growth limit seconds")
         failed = [kind.name for kind in kinds if not measure(frontend, address, kind, arguments.connections)]

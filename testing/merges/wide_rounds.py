@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.network import Loopback
-from harness.servers import Cluster, Server, on_folder
+from harness.servers import ALLOCATOR_SETTINGS, Cluster, Server, on_folder
 from harness.waiting import wait_for
 from wide_load import Load
 
@@ -30,7 +30,7 @@ SERVING = ("--roles", "serve", "--linger-ms", "0")
 
 def start_worker(cluster: Cluster, name: str = "worker") -> Server:
     worker = cluster.add_frontend(name, "--roles", "maintain", "--merge-workers", "1", "--memory-bytes", "8GiB")
-    worker.settings["MALLOC_MMAP_THRESHOLD_"] = str(MIB)
+    worker.settings |= ALLOCATOR_SETTINGS
     worker.start()
     worker.wait_until_ready()
     return worker

@@ -82,7 +82,7 @@ def run_load(load: Load, size: int, options: argparse.Namespace) -> Iterator[str
     friendly: dict[int, Result] = {}
     for shape in selected_shapes(load, options):
         smaller = None
-        for current in (size, size * SIZE_FACTOR):
+        for current in [size * SIZE_FACTOR] if options.only_larger else [size, size * SIZE_FACTOR]:
             result = measure(load, shape, current, options)
             for name, description in violations(load, result, smaller, friendly.get(current)):
                 if is_checked(name, current > size, options):
@@ -102,6 +102,7 @@ def main() -> None:
     parser.add_argument("--only", default="", metavar="TEXT,…", help=f"parts of the names of loads: {', '.join(load.name for load in LOADS)}")
     parser.add_argument("--shapes", metavar="SHAPE,…", help="only these shapes")
     parser.add_argument("--scale", type=float, default=1, help="a factor for N")
+    parser.add_argument("--only-larger", action="store_true", help="run only the size 10 N, which omits the check of growth")
     parser.add_argument("--short", action="store_true", help="fewer and smaller loads, of which only counts can fail; for debug programs")
     parser.add_argument("--check-times", action="store_true", help="also fail if a replay is slow, or idle readers cost CPU time; both vary much")
     parser.add_argument("--budget", type=float, default=600, metavar="SECONDS", help="the CPU time of the servers at which a run is cut short")

@@ -95,6 +95,7 @@ def idle(run: Run) -> None:
     log_bytes = run.counters()["log"]
     seconds, wake_ups = node_work(run)
     run.note("node CPU ratio", seconds / seconds_alone)
+    run.note("node cores", seconds / IDLE_SECONDS)
     run.note("node wake-up ratio", wake_ups / wake_ups_alone)
     run.note("log per reader", (run.counters()["log"] - log_bytes) / run.size)
 
@@ -257,9 +258,9 @@ TIMED = {"node CPU ratio", "node wake-up ratio", "log per reader", "CPU ratio", 
 # They compare two short times, between which the speed of a machine can change by half.
 NOISY = {"node CPU ratio", "speed ratio"}
 FEW_PLANS = {"plans": 0.5}
-IDLE = FEW_PLANS | {"node CPU ratio": 2.0, "node wake-up ratio": 2.5, "log per reader": 700, "reads/s": 5}
+IDLE = FEW_PLANS | {"node CPU ratio": 1.3, "node wake-up ratio": 2.5, "log per reader": 700, "reads/s": 5}
 # Java also repeats its offset commit every 5 s, which needs a linearizable read.
-IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 3.5, "node wake-up ratio": 4.5, "log per reader": 700}
+IDLE_JAVA = FEW_PLANS | {"node CPU ratio": 1.3, "node wake-up ratio": 4.5, "log per reader": 700}
 RENEWALS = dict.fromkeys(["entries", "log"], "each group renews its offsets once in 10 minutes")
 WIDE_COMMITS = dict.fromkeys(["log", "CPU µs"], "Java commits all its partitions together; the CPU ratio has its own limit")
 EACH_PARTITION = {"CPU µs": "without a fetch session, each request names all partitions"}

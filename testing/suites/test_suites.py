@@ -326,8 +326,8 @@ def test_shapes(case: str) -> None:
 
 
 def test_default_clients() -> None:
-    """Counts the uploads and small appends of default Java and librdkafka producers, after the savings are spent."""
-    need_modules(*KAFKA_CLIENTS, "botocore")
+    """Counts the uploads and small appends of default Java and librdkafka producers, and the stored records of Python's."""
+    need_modules(*KAFKA_CLIENTS)
     need_clients("java")
     run("testing/acceptance/benchmark/default_clients.py", PROGRAMS)
 

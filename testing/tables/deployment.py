@@ -18,7 +18,7 @@ import engines
 from engines import Access, Engine, Row
 from harness import servers
 from harness.network import Loopback
-from harness.servers import Cluster, Server
+from harness.servers import ALLOCATOR_SETTINGS, Cluster, Server
 from harness.waiting import wait_for
 
 PARTITIONS = 4
@@ -141,7 +141,7 @@ def running(programs: pathlib.Path, flights: pathlib.Path, is_short: bool, relea
     """With `released`, the servers start with the programs in that folder."""
 
     def add_worker(cluster: Cluster) -> None:
-        cluster.add_frontend("worker", "--roles", "maintain").settings["MALLOC_MMAP_THRESHOLD_"] = "1048576"
+        cluster.add_frontend("worker", "--roles", "maintain").settings |= ALLOCATOR_SETTINGS
         for frontend in cluster.frontends:
             frontend.arguments += ["--roles", "serve"]
         for server in cluster.servers:

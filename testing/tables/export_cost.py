@@ -130,7 +130,7 @@ def loaded(programs: pathlib.Path, workload: Workload) -> Iterator[tuple[servers
         cluster.carnax("topic", "create", workload.name, "--partitions=4")
         cluster.carnax("produce", workload.name, "--file", str(workload.file), *workload.options)
         worker = cluster.add_frontend("worker", "--roles", "maintain")
-        worker.settings["MALLOC_MMAP_THRESHOLD_"] = "1048576"
+        worker.settings |= servers.ALLOCATOR_SETTINGS
         yield cluster, worker
 
 

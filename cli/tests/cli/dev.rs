@@ -173,10 +173,9 @@ fn a_development_server_works_in_any_folder_and_keeps_its_data() {
     let mut server = Server::start(&dir, &[]);
     if cfg!(all(target_os = "linux", target_env = "gnu")) {
         let environment = std::fs::read(format!("/proc/{}/environ", server.process.id()));
-        assert!(
-            text(&environment.expect("readable")).contains("MALLOC_MMAP_THRESHOLD_="),
-            "large buffers are kept"
-        );
+        let environment = environment.expect("readable");
+        assert!(text(&environment).contains("MALLOC_MMAP_THRESHOLD_="), "large buffers are kept");
+        assert!(text(&environment).contains("MALLOC_TRIM_THRESHOLD_="), "small buffers are not reused");
     }
     server.run(&["topic", "create", "kept"]);
     server.run(&["topic", "create", "deleted"]);

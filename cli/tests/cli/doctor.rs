@@ -145,7 +145,7 @@ fn doctor_and_the_status_name_the_runbook_of_a_concern() {
 #[test]
 fn a_notice_of_the_cluster_is_a_warning_with_its_advice() {
     let cluster = json!({
-        "healthy": true, "notices": ["the PUT budget slows down appends: send more records"],
+        "healthy": true, "notices": ["deletions are paused: check the clocks"],
         "frontend_version": "0", "object_store": "s3://bucket",
         "metadata": {
             "leader": 1, "term": 1, "applied": 1, "log_time": 0, "voters_wanted": 1,
@@ -155,7 +155,7 @@ fn a_notice_of_the_cluster_is_a_warning_with_its_advice() {
     });
     let expected = json!({
         "check": "notice", "ok": true, "warning": true,
-        "detail": "the PUT budget slows down appends", "advice": "send more records",
+        "detail": "deletions are paused", "advice": "check the clocks",
     });
     assert_eq!(finding(&serve(move |_| (200, cluster.to_string())), None, "notice"), expected);
 }

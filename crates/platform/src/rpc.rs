@@ -39,6 +39,10 @@ const LEVEL_HEADER: &str = "carnax-level";
 const RELAY_HEADER: &str = "carnax-relay";
 const RELAYED_HEADER: &str = "carnax-relayed";
 
+/// The largest HTTP/2 frame that a peer may send. Each frame takes a system call, and the default of 16 KiB would split most
+/// inline segments.
+const FRAME_BYTES_MAX: u32 = 128 * 1024;
+
 /// The gRPC service name, the first part of all paths.
 const SERVICE: &str = "carnax.v1";
 

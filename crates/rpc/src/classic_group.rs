@@ -145,7 +145,7 @@ pub struct ClassicAssignment {
 ///
 /// # Errors
 /// `unknown_member`, `instance_fenced`; `fenced` for another generation; `rebalancing` if the member must join again.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HeartbeatClassicGroup {
     pub group: GroupName,
     pub member: MemberId,
@@ -158,7 +158,11 @@ pub struct HeartbeatClassicGroup {
 
 /// The reply to [`HeartbeatClassicGroup`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClassicHeartbeat {}
+pub struct ClassicHeartbeat {
+    /// The session timeout of the member in milliseconds; 0 from a node of release 0.7.
+    #[serde(default)]
+    pub session_timeout_millis: u64,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

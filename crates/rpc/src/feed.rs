@@ -101,6 +101,11 @@ impl WatchedSubjects {
         }
     }
 
+    /// Whether the feed reports no partition.
+    pub fn is_empty(&self) -> bool {
+        !self.everything && self.subjects.is_empty()
+    }
+
     /// Whether the feed reports new records of the partition.
     pub fn include(&self, grown: &PartitionNotice) -> bool {
         let PartitionNotice { topic, partition, .. } = *grown;

@@ -1,15 +1,22 @@
-//! Fetch plans.
+//! Fetch plans, and the bytes of the inline slices that they name.
 
 use bytes::Bytes;
-use carnax_core::id::{LogIndex, PartitionIndex, TopicId};
-use carnax_core::object_key::PageKey;
-use carnax_core::offset::Offset;
+use carnax_core::id::{LogIndex, PartitionIndex, TopicId, TopicPartition};
+use carnax_core::object_key::{PageKey, SegmentKey};
+use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use serde::{Deserialize, Serialize};
 
 use crate::{Call, Callers, PlannedSlice};
+
+/// The inline bytes that accompany the plans of one answer. For so few bytes, a further call would cost more than it can save.
+pub const ATTACHED_BYTES_MAX: usize = 8 * 1024;
+/// Slices in one [`ReadInlineSlices`].
+pub const INLINE_READ_SLICES_MAX: usize = 4_096;
+/// Bytes of the slices in one [`ReadInlineSlices`].
+pub const INLINE_READ_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// A topic by name and optionally by id. If the name belongs to a topic with another id, the call fails with
 /// `topic_recreated`.
@@ -75,26 +82,66 @@ pub struct FetchPlan {
     pub page: Option<PlannedPage>,
     /// The Raft log index of the state that was read.
     pub applied: LogIndex,
-    /// The bytes of the slices whose objects are not in the object store yet, in offset order.
+    /// The slices whose objects are not in the object store yet, in offset order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inline: Vec<InlineSlice>,
 }
 
-/// The bytes of a planned slice.
+/// A planned slice that the metadata nodes store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InlineSlice {
     /// The first offset of the slice.
     pub base_offset: Offset,
-    /// Whole record batches.
-    pub bytes: Bytes,
+    /// Its record batches, if they are attached. Otherwise [`ReadInlineSlices`] returns them. Below feature level 17, they
+    /// are always attached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<Bytes>,
 }
 
 impl FetchPlan {
-    /// The bytes of a slice of this plan; `None` if they are in the object store.
-    pub fn inline_bytes(&self, slice: &PlannedSlice) -> Option<&Bytes> {
+    /// The inline entry of a slice of this plan; `None` if the slice is in the object store.
+    pub fn inline_slice(&self, slice: &PlannedSlice) -> Option<&InlineSlice> {
         let found = self.inline.binary_search_by_key(&slice.base_offset, |inline| inline.base_offset);
-        found.ok().map(|index| &self.inline[index].bytes)
+        found.ok().map(|index| &self.inline[index])
     }
+
+    /// The number of inline bytes that are attached.
+    pub fn attached_bytes(&self) -> usize {
+        self.inline.iter().flat_map(|slice| &slice.bytes).map(Bytes::len).sum()
+    }
+}
+
+/// Requests the bytes of inline slices that a plan has named. Feature level 17.
+///
+/// The answer includes everything that was acknowledged before the request arrived (read index), so a node that lags behind
+/// the plan does not report its slices as gone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadInlineSlices {
+    /// At most [`INLINE_READ_SLICES_MAX`], with at most [`INLINE_READ_BYTES_MAX`].
+    pub slices: Vec<SliceRef>,
+}
+
+/// Identifies a planned slice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SliceRef {
+    pub on: TopicPartition,
+    pub base_offset: Offset,
+    pub segment: SegmentKey,
+    /// The position in the object.
+    pub bytes: ByteRange,
+}
+
+impl SliceRef {
+    pub fn new(on: TopicPartition, slice: &PlannedSlice) -> Self {
+        Self { on, base_offset: slice.base_offset, segment: slice.segment, bytes: slice.bytes }
+    }
+}
+
+/// The reply to [`ReadInlineSlices`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InlineBytes {
+    /// The bytes of each requested slice, in the same order; `None` if it was flushed or removed.
+    pub slices: Vec<Option<Bytes>>,
 }
 
 /// Requests several plans from one state.
@@ -143,4 +190,5 @@ pub struct IsolatedPlan {
 calls! {
     made by Frontends:
     PlanFetch => FetchPlan;
+    ReadInlineSlices => InlineBytes;
 }

@@ -40,17 +40,17 @@ pub struct LiveFrontend {
     pub zone: Option<String>,
 }
 
-/// Reports notices, and returns those of all frontends. Served by the leader, which keeps the latest ones for a few minutes.
+/// Returns the notices for the operator. Served by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExchangeNotices {
-    /// Each has the form `finding: advice`. Empty to only ask.
+    /// It is ignored, but a leader of release 0.7 requires it.
     pub notices: Vec<String>,
 }
 
 /// The reply to [`ExchangeNotices`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontendNotices {
-    /// Sorted, each once.
+    /// Each has the form `finding: advice`.
     pub notices: Vec<String>,
 }
 
@@ -104,6 +104,9 @@ pub struct FrontendReported {
     /// Whether the requests of this frontend are a concern.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requests_fail: bool,
+    /// The feature level of the cluster; `None` from a node of release 0.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<u32>,
 }
 
 /// Reports each change of the list of brokers, for as long as the node leads. If the caller closes the stream or its

@@ -53,7 +53,7 @@ pub struct JoinGroup {
 
 /// Extends the session of a member and reports its applied assignment. Served by the leader. After `unavailable` or
 /// `no_quorum`, the member is still in the group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The group.
     pub group: GroupName,

@@ -35,7 +35,7 @@ pub struct KafkaJoin {
 }
 
 /// The part of [`Heartbeat`](crate::Heartbeat) for members that use Kafka's consumer protocol.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KafkaHeartbeat {
     /// The partitions that the member owns, ascending. If they are part of its current assignment, it has released all
     /// others. `None`: unchanged since the last time.

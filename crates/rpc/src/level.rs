@@ -9,6 +9,9 @@ pub const CURRENT: u32 = 17;
 /// The level of the previous release, and the lowest one at which a cluster serves.
 pub const FLOOR: u32 = CURRENT - 1;
 
+/// Nodes serve [`RepeatCalls`](crate::RepeatCalls).
+pub const REPEAT_CALLS: u32 = above_floor(17);
+
 /// Returns the level of a feature that is checked outside `apply`.
 ///
 /// # Panics

@@ -56,6 +56,7 @@ mod queue;
 pub mod quota;
 mod registry;
 pub mod released;
+mod repeated;
 pub mod schedule;
 mod settings;
 pub mod standby;
@@ -130,6 +131,7 @@ pub use self::queue::single::{
 pub use self::queue::*;
 pub use self::registry::*;
 pub use self::released::{CommitExtendedSegments, CreateScramToken, PutQueueWakeup, UnitExtension};
+pub use self::repeated::*;
 pub use self::schedule::{RefillSchedule, ScheduleRefilled};
 pub use self::settings::*;
 pub use self::table::job::*;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::TopicRef;
 
 /// Commits all offsets or none. Creates the group if it does not exist.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CommitOffsets {
     /// The group.
     pub group: GroupName,
@@ -48,7 +48,7 @@ pub struct CommitOffsets {
 }
 
 /// An offset to commit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct OffsetCommit {
     /// The partition.
     pub on: TopicPartition,
@@ -63,7 +63,7 @@ pub struct OffsetCommit {
 }
 
 /// The expected committed offset.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CommittedNow {
     /// Any offset, or none.

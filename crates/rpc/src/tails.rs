@@ -1,6 +1,7 @@
 //! The tails of partitions: their bounds and their newest slices, which a commit feed copies to a frontend.
 //!
-//! A plan from a tail equals the plan that the node would make from the state of its last notice.
+//! A plan from a tail equals the plan that the node would make from the state of its last notice, except that all inline bytes
+//! are attached.
 //!
 //! Design: `docs/dev/design/commit-feed.md`.
 
@@ -171,8 +172,9 @@ impl Tails {
                 break;
             }
             plan.slices.push(*slice);
-            plan.inline
-                .extend(inline.clone().map(|bytes| InlineSlice { base_offset: slice.base_offset, bytes }));
+            if inline.is_some() {
+                plan.inline.push(InlineSlice { base_offset: slice.base_offset, bytes: inline.clone() });
+            }
         }
         Some(IsolatedPlan { plan, stable_offset, end_offset })
     }

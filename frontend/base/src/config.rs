@@ -32,8 +32,8 @@ pub use proxies::TrustedProxies;
 /// and the batch headers.
 pub const OPEN_SEGMENT_BYTES_MAX: u64 = limits::SEGMENT_BYTES_MAX / 2;
 
-/// The default rate of PUT requests for small segments: about 50 dollars per month on Amazon S3.
-const PUTS_PER_SECOND: f64 = 4.0;
+/// The default budget: 52 and 324 dollars per month on Amazon S3. One upload at a time seldom exceeds the ceiling there.
+const PUT_BUDGET: PutBudget = PutBudget { shared_per_second: 4.0, ceiling_per_second: 25.0 };
 
 /// The command line of `carnax-frontend`.
 #[derive(Debug, Clone, Parser)]
@@ -169,8 +169,8 @@ pub struct AppendSettings {
     /// Size at which a segment is closed.
     #[arg(long, env = "CARNAX_SEGMENT_BYTES", value_name = "BYTES", default_value = "8MiB", value_parser = parse_segment_bytes)]
     pub segment_bytes: u64,
-    /// Average number of PUT requests per second for segments below 1 MiB; unused budget is saved for up to a day
-    /// [default: 4; no limit with a local folder or --linger-ms]
+    /// Maximum rate of PUT requests for segments below 1 MiB, for all writers together
+    /// [default: 4, and up to 25 while a writer is blocked; no limit with a local folder or --linger-ms]
     #[arg(long, env = "CARNAX_PUTS_PER_SECOND", value_name = "N", value_parser = parse_rate)]
     pub puts_per_second: Option<f64>,
     /// Fixed time for which a segment stays open, in milliseconds; with 0, it is closed as soon as it can be uploaded
@@ -178,8 +178,8 @@ pub struct AppendSettings {
     #[arg(long = "linger-ms", env = "CARNAX_LINGER_MS", value_name = "MS", value_parser = quantity::millis)]
     pub linger: Option<Duration>,
     /// Average bytes per second that may be sent to the metadata nodes instead of the object store, for topics
-    /// with append.durability=quorum; further records are uploaded. This budget also covers uploads above 128 KiB that would wait
-    /// for --puts-per-second. Each MB/s that is used costs about 140 dollars per month in traffic between zones on AWS
+    /// with append.durability=quorum; further records are uploaded. Each MB/s that is used costs about 140 dollars per month
+    /// in traffic between zones on AWS
     /// [default: 256KiB for writers that do not wait for their responses, and no limit for the others]
     #[arg(long, env = "CARNAX_INLINE_BYTES_PER_SECOND", value_name = "BYTES", value_parser = parse_bytes)]
     pub inline_bytes_per_second: Option<u64>,
@@ -200,11 +200,22 @@ pub struct AppendSettings {
     pub append_memory_bytes: u64,
 }
 
+/// The PUT requests per second that a frontend may send for small segments.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct PutBudget {
+    /// The rate for writers whose appends can share an upload by waiting.
+    pub shared_per_second: f64,
+    /// The rate for all writers together, which only blocked ones reach.
+    pub ceiling_per_second: f64,
+}
+
 impl AppendSettings {
-    /// The rate of PUT requests that the object store and the other settings require.
-    pub fn put_rate(&self, object_store: &ObjectStoreUrl) -> Option<f64> {
+    /// The budget that the object store and the other settings require.
+    pub fn put_budget(&self, object_store: &ObjectStoreUrl) -> Option<PutBudget> {
         let has_prices = matches!(object_store, ObjectStoreUrl::S3 { .. } | ObjectStoreUrl::Cloud { .. });
-        self.puts_per_second.or((has_prices && self.linger.is_none()).then_some(PUTS_PER_SECOND))
+        let explicit =
+            self.puts_per_second.map(|rate| PutBudget { shared_per_second: rate, ceiling_per_second: rate });
+        explicit.or((has_prices && self.linger.is_none()).then_some(PUT_BUDGET))
     }
 }
 
@@ -212,7 +223,7 @@ impl AppendSettings {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Fetch")]
 pub struct FetchSettings {
-    /// Size of the read cache for objects.
+    /// Size of the read cache for objects and small appends.
     #[arg(skip = memory::POOL_BYTES_MAX)]
     pub cache_bytes: u64,
     /// Memory for fetches in progress; above it, new ones are rejected with status 429.

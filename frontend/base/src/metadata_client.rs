@@ -14,6 +14,7 @@ mod failure;
 pub mod feed;
 mod floor;
 mod partitions;
+mod repeated;
 mod routing;
 pub mod schemas;
 pub mod topics;
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 pub use self::failure::{CommandError, is_at_limit, is_node_error, no_quorum};
 use self::failure::{describe_refusal, is_final, not_done_in_time};
 pub use self::floor::floor_refusal;
+use self::repeated::RepeatedCalls;
 use self::routing::Nodes;
 use self::waiting::Survey;
 use crate::config::CallSettings;
@@ -50,6 +52,7 @@ pub struct MetadataClient {
     pub health: Health,
     nodes: Mutex<Nodes>,
     survey: Mutex<Survey>,
+    repeated: RepeatedCalls,
     /// The answer that has confirmed the [`floor`].
     first_status: OnceCell<ClusterStatus>,
 }
@@ -72,7 +75,14 @@ impl MetadataClient {
             ));
         }
         let nodes = Mutex::new(Nodes::new(network, addresses)?);
-        Ok(Self { settings, health, nodes, survey: Mutex::default(), first_status: OnceCell::new() })
+        Ok(Self {
+            settings,
+            health,
+            nodes,
+            survey: Mutex::default(),
+            repeated: RepeatedCalls::default(),
+            first_status: OnceCell::new(),
+        })
     }
 
     /// Makes later calls use new connections.

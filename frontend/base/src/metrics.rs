@@ -30,8 +30,8 @@ carnax_platform::metrics! {
         /// Wait of an append for the PUT budget; less with append.durability=quorum, larger batches or more
         /// --puts-per-second (13 USD a month each on S3)
         put_budget_wait_seconds: Histogram("carnax_frontend_put_budget_wait_seconds", SECONDS.to_vec());
-        /// PUT requests that were saved for writers that wait for responses, as of the last upload
-        saved_puts: IntGauge("carnax_frontend_saved_puts");
+        /// Segments that were uploaded without waiting for the shared PUT budget, because a writer was blocked
+        blocked_uploads: IntCounter("carnax_frontend_blocked_uploads_total");
         /// Segment upload time, with retries
         upload_seconds: Histogram("carnax_frontend_upload_seconds", SECONDS.to_vec());
         /// Segment commit time, with retries

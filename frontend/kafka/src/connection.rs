@@ -152,9 +152,11 @@ async fn read(
             () = closed => return Ok(()),
         };
         let Some(frame) = frame else { return Ok(()) };
-        if state.deferred_close.replaces(frame.start.and_then(RequestStart::supported)) {
+        let api = frame.start.and_then(RequestStart::supported);
+        if state.deferred_close.replaces(api) {
             return Ok(());
         }
+        state.contention.note_received(api);
         state.deferred_close.note_received();
         state.transaction_numbers.note_received();
         if frames.send(frame).await.is_err() {

@@ -4,13 +4,14 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use carnax_core::name::TransactionalId;
+use carnax_frontend_log::append::Writer;
 use tokio_util::sync::CancellationToken;
 
 use super::awaited_offsets::AwaitedOffsets;
+use super::contention::Contention;
 use super::deferred_close::DeferredClose;
 use super::incoming::Incoming;
 use super::predecessors::Predecessors;
-use super::request_window::RequestWindow;
 use super::throttle::AppendThrottle;
 use super::transaction_numbers::TransactionNumbers;
 
@@ -27,9 +28,10 @@ pub(crate) struct ConnectionState {
     pub(crate) client: OnceLock<String>,
     pub(crate) append_throttle: AppendThrottle,
     pub(crate) awaited_offsets: AwaitedOffsets,
+    pub(crate) contention: Contention,
     pub(crate) deferred_close: DeferredClose,
     pub(crate) predecessors: Predecessors,
-    pub(crate) request_window: RequestWindow,
+    pub(crate) writer: Writer,
     pub(crate) transaction_numbers: TransactionNumbers,
     /// The id of the first transactional append. Appends that wait to be read are taken to have it too.
     pub(crate) transactional_id: OnceLock<TransactionalId>,
@@ -45,9 +47,10 @@ impl ConnectionState {
             client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
             awaited_offsets: AwaitedOffsets::default(),
+            contention: Contention::default(),
             deferred_close: DeferredClose::default(),
             predecessors: Predecessors::default(),
-            request_window: RequestWindow::default(),
+            writer: Writer::default(),
             transaction_numbers: TransactionNumbers::default(),
             transactional_id: OnceLock::new(),
         }

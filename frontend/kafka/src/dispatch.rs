@@ -126,7 +126,8 @@ pub(crate) fn route(api: ApiKey) -> Route {
             membership::sync(c.server, c.caller, c.envelope.version, request, c.hung_up).await
         }),
         ApiKey::Heartbeat => call!(Membership, |c, request| {
-            c.server.hand_over.redirect_member(membership::heartbeat(c.server, c.caller, request).await)
+            let response = membership::heartbeat(c.server, c.caller, c.client, request).await;
+            c.server.hand_over.redirect_member(response)
         }),
         ApiKey::LeaveGroup => call!(Membership, |c, request| {
             membership::leave(c.server, c.caller, c.client, c.envelope.version, request).await

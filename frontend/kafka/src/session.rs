@@ -155,6 +155,7 @@ impl Session {
 
     async fn handle(&mut self, frame: Frame) -> Result<Reply, CloseReason> {
         let Frame { start, rest, memory: received } = frame;
+        self.state.contention.note_handled();
         self.state.transaction_numbers.note_handled();
         let Some(start) = start else {
             return self.log_in_without_headers(&rest).await.map(Reply::Complete);
@@ -173,6 +174,7 @@ impl Session {
                     Message::decode(body).map_err(invalid)?;
                 tracing::debug!(client_software_name, client_software_version, "Kafka client connected");
                 self.lanes.software = Software::new(&client_software_name, &client_software_version);
+                self.state.contention.note_software(self.lanes.software);
                 self.state.predecessors.note_software(&client_software_name);
                 if self.lanes.software.is_librdkafka() {
                     self.last_commits.expect_repeats(self.server.services.clock.monotonic());
@@ -247,6 +249,7 @@ impl Session {
             address: self.peer,
             arrived: self.arrived,
             incoming: &self.state.incoming,
+            contention: &self.state.contention,
             offered_members: &self.offered_members,
             last_commits: &self.last_commits,
             last_patterns: &self.last_patterns,
@@ -321,13 +324,7 @@ impl Session {
         }
 
         let expects_response = request.acks != 0;
-        let arrived = tokio::time::Instant::now();
-        let sender = produce::Sender {
-            connection: Arc::clone(&self.state),
-            peer: self.peer,
-            arrived,
-            request: self.state.request_window.begin_request(expects_response, arrived),
-        };
+        let sender = produce::Sender { connection: Arc::clone(&self.state), peer: self.peer };
         let is_misplaced = |append: &PartitionAppend| self.lanes.refuses(&self.server, &self.client, append);
         let submitting = Box::pin(produce::submit(
             &self.server,

@@ -2,7 +2,8 @@
 //!
 //! Objects are read in blocks. Adjacent missing blocks are read with one GET, and concurrent reads of a block share it.
 //! If a reader expects to need more of an object, a GET includes more blocks. Objects uploaded by this frontend are
-//! cached as a whole. Readers of one key and of scattered jobs read and cache exact ranges instead of blocks.
+//! cached as a whole. Readers of one key and of scattered jobs read and cache exact ranges instead of blocks. Inline slices
+//! are read from the metadata nodes.
 //!
 //! Bytes are copied once, from the connection to the object store into the buffers of a block. Readers share these
 //! buffers.
@@ -20,6 +21,7 @@ mod exact;
 mod footers;
 mod grouped;
 mod indexes;
+mod inline;
 mod state;
 
 use std::ops::Range;
@@ -28,7 +30,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::object_key::SegmentKey;
-use carnax_core::offset::ByteRange;
+use carnax_core::offset::{ByteRange, Offset};
+use carnax_core::problem::Problem;
 use carnax_frontend_base::config::FetchSettings;
 use carnax_frontend_base::metrics::Metrics;
 use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
@@ -96,6 +99,11 @@ pub enum ReadError {
     Store(#[from] ObjectStoreError),
     #[error("object store read timed out after {0:?}")]
     Timeout(Duration),
+    /// The slice was flushed or removed after its plan was made.
+    #[error("inline slice not found: segment {segment}, offset {offset}")]
+    InlineSliceGone { segment: SegmentKey, offset: Offset },
+    #[error("failed to read inline slices: {0}")]
+    Metadata(Problem),
 }
 
 pub(crate) type ReadFuture = BoxFuture<'static, Result<Buffers, ReadError>>;

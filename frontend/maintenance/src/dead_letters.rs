@@ -14,6 +14,7 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::access::memory::{PARSED_RECORD_BYTES, reserve, reserve_more};
 use carnax_frontend_base::cpu_bound::with_records;
 use carnax_frontend_base::metadata_client::CommandError;
+use carnax_frontend_log::append::HttpCaller;
 use carnax_frontend_log::append::accept::atomic::AtomicAppend;
 use carnax_frontend_log::append::accept::deduplication::Deduplication;
 use carnax_frontend_log::append::accept::{AppendRecords, AppendRequest};
@@ -106,7 +107,13 @@ impl DeadLetterWorker {
             let records = AppendRecords::Atomic(Box::new(append.copying(originals)));
             let memory = Arc::new(memory);
             accept
-                .append(AppendRequest { records, deduplication: Deduplication::None, memory, token: None })
+                .append(AppendRequest {
+                    records,
+                    deduplication: Deduplication::None,
+                    memory,
+                    token: None,
+                    caller: HttpCaller::default(),
+                })
                 .await?;
             metrics.queues.dead_letters.inc_by(count);
             metrics.queues.dead_letters_omitted.inc_by(omitted);

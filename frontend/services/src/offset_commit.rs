@@ -7,6 +7,7 @@
 //! Design: `docs/dev/design/offset-commits.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
@@ -42,7 +43,8 @@ pub struct Request<F> {
     pub may_be_outdated: bool,
 }
 
-/// Commits offsets. `known` are those that the same client has committed before; they save a query.
+/// Commits offsets. `known` are those that the same client has committed before; they save a query. A commit that repeats
+/// them may wait for a batch, until `interrupt` completes.
 ///
 /// Cancellation: the commit may still take effect, but only if its offsets have not changed.
 ///
@@ -54,6 +56,7 @@ pub async fn commit(
     command: &CommitOffsets,
     known: &KnownOffsets,
     request: &Request<impl Fn() -> bool>,
+    interrupt: impl Future<Output = ()>,
 ) -> Result<OffsetsCommitted, Problem> {
     if services.settings.deliberate_bugs.makes(DeliberateBug::ApplyAbandonedCommit) {
         return services.client.command(command.clone()).await.map_err(CommandError::into_problem);
@@ -63,6 +66,7 @@ pub async fn commit(
     let partitions: BTreeSet<TopicPartition> = unconditional().map(|offset| offset.on).collect();
     let mut remembered: Option<KnownOffsets> =
         partitions.iter().map(|on| Some((*on, *known.get(on)?))).collect();
+    let mut interrupt = pin!(interrupt);
 
     for _ in 0..ATTEMPTS_MAX {
         let is_own = remembered.is_some();
@@ -88,7 +92,14 @@ pub async fn commit(
 
         // The condition covers the rest of the way to the leader. Only a refusal without an effect is
         // repeated, with offsets that are read and judged again.
-        match services.client.command(conditional(command, &current)).await {
+        let attempt = conditional(command, &current);
+        let send_alone = |attempt: CommitOffsets| services.client.command(attempt);
+        let result = if is_own {
+            Box::pin(services.client.batch_if_repeated(attempt, interrupt.as_mut(), send_alone)).await
+        } else {
+            send_alone(attempt).await
+        };
+        match result {
             Err(CommandError::NotDone(problem)) if has_changed(&problem, &partitions) => {}
             result => return result.map_err(CommandError::into_problem),
         }

@@ -18,7 +18,7 @@ use carnax_platform::log_repeated;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::concern::{ClockOffset, ReportClockOffset};
 use carnax_rpc::outcome::FrontendOutcomes;
-use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend};
+use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend, level};
 use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -36,12 +36,28 @@ pub(crate) struct Monitor {
     pub(crate) store: Arc<ObservedStore>,
     pub(crate) feed_openings: watch::Receiver<()>,
     pub(crate) serves_kafka: bool,
+    /// The level of the cluster according to the last report; 0 while it is unknown.
+    pub(crate) feature_level: watch::Sender<u32>,
 }
 
 impl Monitor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        tokio::join!(self.watch_nodes(), self.watch_store(), self.watch_bucket(), self.watch_relay());
+        tokio::join!(
+            self.watch_nodes(),
+            self.watch_store(),
+            self.watch_bucket(),
+            self.watch_relay(),
+            self.send_batches()
+        );
+    }
+
+    /// A frontend without a monitor, such as a Lambda function, has one request at a time and sends no batches.
+    async fn send_batches(&self) {
+        // The channel never closes, because `self` holds the sender.
+        let _ =
+            self.feature_level.subscribe().wait_for(|level| *level >= level::REPEAT_CALLS).await.map(drop);
+        self.services.client.send_batches().await;
     }
 
     async fn watch_relay(&self) {
@@ -139,6 +155,7 @@ impl Monitor {
             match self.services.client.idempotent_command(report.clone()).await.map_err(Problem::from) {
                 Ok(reported) => {
                     self.set_fenced(None);
+                    self.feature_level.send_replace(reported.feature_level.unwrap_or(0));
                     self.set_requests_fail(reported.requests_fail);
                     if let Some(time) = reported.time {
                         Box::pin(self.check_clock(sent, time)).await;

@@ -45,7 +45,7 @@ impl Frontend {
 
 /// How long the settings can keep a segment open.
 pub(super) fn append_delay(settings: &Settings) -> Duration {
-    let rate = settings.append.put_rate(&settings.object_store);
-    let interval = rate.and_then(|rate| Duration::try_from_secs_f64(rate.recip()).ok());
+    let budget = settings.append.put_budget(&settings.object_store);
+    let interval = budget.map(|budget| Duration::from_secs_f64(budget.shared_per_second.recip()));
     settings.append.linger.unwrap_or_default().max(interval.unwrap_or_default())
 }

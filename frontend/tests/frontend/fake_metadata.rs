@@ -4,10 +4,12 @@ mod classic_groups;
 mod commits;
 mod feed;
 mod frontends;
+mod inline;
 mod jobs;
 mod lost;
 mod queues;
 mod registry;
+mod repeated_calls;
 mod status;
 mod tables;
 mod tokens;
@@ -38,7 +40,9 @@ use carnax_rpc::{
     TouchToken, TrimPartition, UndeleteTopic, UnitCommit, UsageMonth,
 };
 
+pub use self::inline::InlineTraffic;
 pub use self::lost::Lost;
+pub use self::repeated_calls::BatchCounts;
 use super::network;
 
 /// The log time at the start, in milliseconds.
@@ -63,6 +67,7 @@ pub struct FakeMetadata {
 
 struct Inner {
     log: Mutex<Log>,
+    batches: repeated_calls::Batches,
     commit_faults: Mutex<VecDeque<CommitFault>>,
     group_faults: Mutex<VecDeque<Lost>>,
     commits: Mutex<Vec<(SessionId, CommitNumber)>>,
@@ -76,6 +81,7 @@ struct Inner {
     status: status::Status,
     strip_unit: Mutex<fn(&mut UnitCommit)>,
     feed: feed::Feed,
+    inline: inline::InlineReads,
     frontends: frontends::Frontends,
     /// The maximum lease duration that workers receive.
     lease_ms: AtomicU64,
@@ -86,6 +92,7 @@ struct Inner {
 /// The state machine and the position and time of its last entry.
 struct Log {
     state: State,
+    level: FeatureLevel,
     applied: LogIndex,
     time: Timestamp,
     merges: MergePlanner,
@@ -93,14 +100,21 @@ struct Log {
 
 impl FakeMetadata {
     pub async fn start() -> Self {
+        Self::start_at_level(FeatureLevel::CURRENT).await
+    }
+
+    /// Starts a node whose state has this level. Its status still reports the current one.
+    pub async fn start_at_level(level: FeatureLevel) -> Self {
         let log = Log {
             state: State::default(),
+            level,
             applied: LogIndex(0),
             time: Timestamp::from_millis(START),
             merges: MergePlanner::default(),
         };
         let inner = Arc::new(Inner {
             log: Mutex::new(log),
+            batches: repeated_calls::Batches::default(),
             commit_faults: Mutex::default(),
             group_faults: Mutex::default(),
             commits: Mutex::default(),
@@ -114,6 +128,7 @@ impl FakeMetadata {
             status: status::Status::default(),
             strip_unit: Mutex::new(|_| ()),
             feed: feed::Feed::default(),
+            inline: inline::InlineReads::default(),
             frontends: frontends::Frontends::default(),
             lease_ms: AtomicU64::new(u64::MAX),
             renewals: AtomicU64::new(0),
@@ -248,7 +263,7 @@ impl Inner {
             log.applied = LogIndex(log.applied.0 + 1);
             log.advance(Duration::from_millis(1));
             let index = log.applied;
-            let entry = Entry { level: FeatureLevel::CURRENT, log_time: log.time, commands: vec![command] };
+            let entry = Entry { level: log.level, log_time: log.time, commands: vec![command] };
             (log.state.apply(index, &entry), index)
         };
         self.feed.publish(index, answer::grown_partitions(&outcomes));
@@ -300,13 +315,18 @@ impl Inner {
     fn plan_fetch(&self, request: &PlanFetch) -> Result<FetchPlan, Problem> {
         self.plan_count.fetch_add(1, Ordering::SeqCst);
         self.check_quorum()?;
-        answer::plan_fetch(&self.log().state, request)
+        let plan = answer::plan_fetch(&self.log().state, request)?;
+        self.inline.count_attached(plan.attached_bytes());
+        Ok(plan)
     }
 
     fn plan_fetches(&self, request: &PlanFetches) -> Result<FetchPlans, Problem> {
         self.plan_count.fetch_add(1, Ordering::SeqCst);
         self.check_quorum()?;
-        Ok(answer::plan_fetches(&self.log().state, request))
+        let found = answer::plan_fetches(&self.log().state, request);
+        self.inline
+            .count_attached(found.plans.iter().flatten().map(|found| found.plan.attached_bytes()).sum());
+        Ok(found)
     }
 }
 
@@ -367,8 +387,10 @@ fn router(inner: &Arc<Inner>) -> Router {
     let router = topics::routes(topic_routes(router, inner), inner);
     let router = status::routes(registry::routes(router, inner), inner);
     let router = classic_groups::routes(group_routes(router, inner), inner);
+    let router = repeated_calls::routes(router, inner);
     let router = tables::routes(job_routes(router, inner), inner);
     let router = queues::routes(token_routes(router, inner), inner);
+    let router = inline::routes(router, inner);
     let router = transactions::routes(commits::routes(router, inner), inner);
     router
         .unary(command!(inner, OpenSession => SessionOpened))

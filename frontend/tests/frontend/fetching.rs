@@ -3,6 +3,7 @@
 mod downloads;
 pub(crate) mod fetch_partitions;
 pub(crate) mod fetches;
+mod inline_slices;
 mod key_costs;
 mod key_placement;
 pub(crate) mod keys;

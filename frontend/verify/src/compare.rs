@@ -8,10 +8,12 @@ use carnax_core::object_key::{
     ArchiveKey, BOOTSTRAP, BackupOffKey, INCARNATION, PageKey, SERVER_KEY, SegmentKey, SnapshotKey,
     SnapshotPartKey,
 };
-use carnax_frontend_log::append::PUT_ALLOWANCES;
 use carnax_rpc::MissingObjects;
 use carnax_rpc::bucket::MARKS;
 use carnax_rpc::standby::{FENCE, HEARTBEAT, STANDBY, STANDBY_REPORT};
+
+/// An object that the buckets of earlier releases can contain. No program reads it.
+const PUT_ALLOWANCES: &str = "cluster/put-allowances.json";
 
 /// The objects in the manifests and manifest pages. Uses about 70 bytes per object.
 #[derive(Debug)]

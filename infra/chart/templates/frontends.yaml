@@ -110,8 +110,9 @@ spec:
             - { name: CARNAX_LISTEN, value: "0.0.0.0:8080" }
             - { name: CARNAX_KAFKA_LISTEN, value: "0.0.0.0:9092" }
             - { name: CARNAX_KAFKA_ADVERTISE, value: "$(POD_NAME).frontends.$(POD_NAMESPACE).svc:9092" }
-            # Returns memory to the system after large requests.
+            # Returns large buffers to the system, and keeps small ones for reuse.
             - { name: MALLOC_MMAP_THRESHOLD_, value: "1048576" }
+            - { name: MALLOC_TRIM_THRESHOLD_, value: "4194304" }
             {{- with $.Values.external.host }}
             - { name: CARNAX_KAFKA_EXTERNAL_LISTEN, value: "0.0.0.0:9094" }
             - { name: CARNAX_KAFKA_EXTERNAL_ADVERTISE, value: "{{ . }}:{{ $.Values.external.kafkaPort }}" }

@@ -44,7 +44,7 @@ mod waits;
 
 pub use applied_log::ArchiveProgress;
 pub use log_store::{MemoryDisk, OpenLogError};
-pub use network::PeerClock;
+pub use network::{PeerClock, PromptApply};
 pub use node::RaftNode;
 pub use panics::try_apply;
 pub use proposer::Applied;

@@ -30,6 +30,7 @@ mod wire;
 
 pub(crate) use append::PurgeFloor;
 pub(crate) use client::Connections;
+pub use commit_notices::PromptApply;
 pub(crate) use detector::Detector;
 pub(crate) use envelope::Envelopes;
 pub use envelope::PeerClock;

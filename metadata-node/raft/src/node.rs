@@ -27,7 +27,7 @@ use crate::applied_log::ArchiveProgress;
 use crate::log_erasure::LogErasure;
 use crate::log_limit::LogLimit;
 use crate::log_store::{Flushes, LogSize};
-use crate::network::{Connections, Envelopes, PeerClock, router, takeover};
+use crate::network::{Connections, Envelopes, PeerClock, PromptApply, router, takeover};
 use crate::problems::stopped;
 use crate::proposer::{Applied, Proposer, Stamper};
 use crate::read::Reader;
@@ -241,7 +241,7 @@ impl RaftNode {
         self.0.reader.linearizable(deadline).await
     }
 
-    /// The local state, which may be behind.
+    /// The local state, which may be behind: on a follower by a heartbeat, unless it [applies promptly](Self::apply_promptly).
     pub fn state(&self) -> Arc<StateView> {
         Arc::clone(&self.0.watches.view.borrow())
     }
@@ -298,6 +298,17 @@ impl RaftNode {
     /// installed snapshot appears as a single entry without outcomes.
     pub fn watch_applied(&self) -> broadcast::Receiver<AppliedEntry> {
         self.0.watches.feed.subscribe()
+    }
+
+    /// Asks the leader to announce each Raft commit to this node at once, until the result is dropped. Otherwise a follower learns of it
+    /// with the next entries, heartbeat or read.
+    pub fn apply_promptly(&self) -> PromptApply {
+        let (guard, is_first) = self.0.connections.notice_demand.guard();
+        // This node has declined the notices of the entries that it already has. The request for a read index releases them.
+        if is_first && !self.0.leadership.borrow().leads {
+            self.0.reader.request_index();
+        }
+        guard
     }
 
     /// The progress of the log, for the archive.

@@ -50,6 +50,12 @@ impl Reader {
         (Self { waiting, view }, serve(raft, connections, queue, stop))
     }
 
+    /// Requests a read index without waiting for it.
+    pub(crate) fn request_index(&self) {
+        // If the queue is full, its reads request one.
+        let _ = self.waiting.try_send(oneshot::channel().0);
+    }
+
     /// A state that includes everything that was acknowledged before the call.
     pub(crate) async fn linearizable(&self, deadline: Duration) -> Result<Arc<StateView>, Problem> {
         let read = async {

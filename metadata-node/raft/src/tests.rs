@@ -5,6 +5,7 @@
 
 mod changes;
 mod cluster;
+mod commit_notices;
 mod levels;
 mod log_size;
 mod older_copy;

@@ -106,8 +106,10 @@ impl Handle {
         let _session = self.hold_session(&request.group, &request.member).await?;
         let view = self.session_state(|state| answer::classic_heartbeat(state, request).is_ok()).await?;
         self.counted(self.check_leadership())?;
-        self.counted(answer::classic_heartbeat(&view.state, request))?;
-        Ok(ClassicHeartbeat {})
+        let timeout = self.counted(answer::classic_heartbeat(&view.state, request))?;
+        Ok(ClassicHeartbeat {
+            session_timeout_millis: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+        })
     }
 
     pub(crate) async fn leave_group(&self, request: LeaveGroup) -> Result<LeftGroup, Problem> {

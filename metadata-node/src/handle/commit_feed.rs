@@ -12,7 +12,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
-use carnax_metadata_raft::AppliedEntry;
+use carnax_metadata_raft::{AppliedEntry, PromptApply};
 use carnax_metadata_state::State;
 use carnax_metadata_state::answer::SentTails;
 use carnax_platform::rpc::RequestStream;
@@ -70,6 +70,7 @@ impl Handle {
             requests,
             watched: WatchedSubjects::default(),
             tails: SentTails::default(),
+            prompt_apply: None,
         };
         stream::unfold(feed, |mut feed| async move { Some((feed.next().await?, feed)) })
     }
@@ -82,6 +83,8 @@ struct WatchedFeed {
     requests: RequestStream<WatchPartitions>,
     watched: WatchedSubjects,
     tails: SentTails,
+    /// Held while the feed has subjects, so that a follower reports their commits without delay.
+    prompt_apply: Option<PromptApply>,
 }
 
 impl WatchedFeed {
@@ -108,6 +111,7 @@ impl WatchedFeed {
         let view = self.handle.raft().state_with(self.commits.applied).await;
         let tails = self.advance_tails(&view.state, &request);
         self.watched.change(&request);
+        self.prompt_apply = (!self.watched.is_empty()).then(|| self.handle.raft().apply_promptly());
         Ok(FeedNotice { applied: view.applied, lagged: false, partitions: Vec::new(), tails })
     }
 

@@ -150,8 +150,8 @@ impl Handle {
         let (handle, now, backup_start) = (self.clone(), self.log_time(), self.backup_start());
         let mut failing_wakeups = self.findings().failing_announcements.clone();
         failing_wakeups.extend(self.findings().failing_wakeups.clone());
-        let searching = self.search(move |state| {
-            let mut pending = answer::pending_work(state, &due, now, backup_start);
+        let searching = self.search_agenda(move |agenda, state| {
+            let mut pending = answer::pending_work(state, agenda, &due, now, backup_start);
             pending.extend(answer::awaited_worker(state, &due, now, handle.work_requests()));
             pending.extend(
                 failing_wakeups

@@ -141,7 +141,8 @@ impl Handle {
         self.propose_request(request).await
     }
 
-    async fn confirm_unchanged(&self, request: &CommitOffsets) -> Result<bool, Problem> {
+    /// Whether a linearizable state shows that the offset commit would succeed without a change.
+    pub(super) async fn confirm_unchanged(&self, request: &CommitOffsets) -> Result<bool, Problem> {
         // The local state spares other commits the cost of a read.
         if !is_commit_unchanged(&self.raft().state().state, request, self.log_time()) {
             return Ok(false);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use carnax_core::id::{LogIndex, TableId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::answer::{DueWork, MergePlanner, NextJob};
+use carnax_metadata_state::answer::{Agenda, DueWork, MergePlanner, NextJob};
 use carnax_metadata_state::{State, answer};
 use carnax_rpc::{
     CompactionPlan, DeadObjects, DescribeMaintenance, ErasureId, ErasureList, ErasurePlan, FindDead,
@@ -74,7 +74,23 @@ impl Handle {
         scan.renew(due.await)
     }
 
-    /// Searches all partitions with the planner of merges. The caller holds `scanning`.
+    /// Searches the partitions that have changed or are due.
+    pub(crate) async fn search_agenda<T: Send + 'static>(
+        &self,
+        search: impl Fn(&mut Agenda, &State) -> T + Send + Sync + 'static,
+    ) -> T {
+        let _scanning = self.0.job_scan.scanning.lock().await;
+        self.search_merges(move |planner, state| search(&mut planner.agenda, state)).await
+    }
+
+    /// Frees the agenda. On a follower, it would keep an old version of all partitions in memory.
+    pub(crate) async fn clear_agenda(&self) {
+        let scan = &self.0.job_scan;
+        let _scanning = scan.scanning.lock().await;
+        scan.merges.lock().unwrap_or_else(PoisonError::into_inner).agenda = Agenda::default();
+    }
+
+    /// Searches the state with the planner of merges. The caller holds `scanning`.
     async fn search_merges<T: Send + 'static>(
         &self,
         search: impl Fn(&mut MergePlanner, &State) -> T + Send + Sync + 'static,
@@ -210,7 +226,7 @@ impl Handle {
         Ok(answer::describe_maintenance(&view.state, &due, self.log_time()))
     }
 
-    /// Searches all partitions. A large state is searched on another thread, because it may take longer than a
+    /// Searches the state. A large state is searched on another thread, because it may take longer than a
     /// heartbeat interval.
     pub(crate) async fn search<T: Send + 'static>(
         &self,

@@ -37,7 +37,8 @@ impl Handle {
         let requests_fail =
             report.outcomes.as_ref().is_some_and(|outcomes| self.note_outcomes(term, outcomes));
         let reported = self.counted(self.0.parts.frontends.report(term, report))?;
-        Ok(FrontendReported { time: self.agreed_time(), requests_fail, ..reported })
+        let feature_level = Some(self.feature_level().0);
+        Ok(FrontendReported { time: self.agreed_time(), requests_fail, feature_level, ..reported })
     }
 
     /// Reports changes of the brokers until this leadership ends or `shutdown` is cancelled.
@@ -62,15 +63,10 @@ impl Handle {
         Ok(FrontendList { frontends: self.0.parts.frontends.list() })
     }
 
-    /// Records notices for the operator, and returns those of all frontends.
-    pub(crate) async fn exchange_notices(
-        &self,
-        request: ExchangeNotices,
-    ) -> Result<FrontendNotices, Problem> {
+    /// Returns the notices for the operator.
+    pub(crate) async fn notices(&self, _: ExchangeNotices) -> Result<FrontendNotices, Problem> {
         self.counted(self.live_term())?;
-        let mut notices = self.counted(self.0.parts.frontends.exchange_notices(request.notices))?;
-        notices.extend(self.pause_notice());
-        notices.extend(self.upgrade_notice());
+        let notices = self.pause_notice().into_iter().chain(self.upgrade_notice()).collect();
         Ok(FrontendNotices { notices })
     }
 

@@ -3,7 +3,6 @@
 //!
 //! Design: `docs/dev/design/kafka-brokers.md`.
 
-mod notices;
 mod ranks;
 mod table;
 mod working;
@@ -17,7 +16,6 @@ use carnax_rpc::{FrontendReported, ListedFrontend, ReportFrontend};
 use futures::{Stream, stream};
 use tokio::sync::watch;
 
-use self::notices::RecentNotices;
 use self::table::FrontendTable;
 use self::working::WorkingFrontends;
 
@@ -26,13 +24,12 @@ use self::working::WorkingFrontends;
 pub(crate) struct Frontends {
     table: watch::Sender<FrontendTable>,
     working: Arc<Mutex<WorkingFrontends>>,
-    notices: Arc<Mutex<RecentNotices>>,
     clock: Arc<dyn Clock>,
 }
 
 impl Frontends {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { table: watch::Sender::default(), working: Arc::default(), notices: Arc::default(), clock }
+        Self { table: watch::Sender::default(), working: Arc::default(), clock }
     }
 
     /// Records a report in a term of this leader.
@@ -89,11 +86,5 @@ impl Frontends {
             problem,
             "end the process if it hangs, or check its machine and its network",
         ))
-    }
-
-    /// Records notices for the operator; returns those of all frontends.
-    pub(crate) fn exchange_notices(&self, notices: Vec<String>) -> Result<Vec<String>, Problem> {
-        let mut recent = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
-        recent.exchange(notices, self.clock.monotonic())
     }
 }

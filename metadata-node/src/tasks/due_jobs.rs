@@ -39,6 +39,7 @@ pub(crate) async fn run(
             // The last values of a former leader would keep alerts firing.
             let metrics = &handle.metrics().jobs;
             [&metrics.age, &metrics.due, &metrics.backlog].into_iter().for_each(IntGaugeVec::reset);
+            handle.clear_agenda().await;
             Vec::new()
         };
         if let Some(url) = &queue {

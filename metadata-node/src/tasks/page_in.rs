@@ -11,7 +11,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::manifest_page::{ManifestPage, ManifestPageError};
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{Command, State, answer};
+use carnax_metadata_state::{Command, answer};
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_rpc::PlannedPage;
 use tokio_util::sync::CancellationToken;
@@ -53,9 +53,10 @@ async fn page_in_some(handle: &Handle, store: &dyn ObjectStore) -> Duration {
     let mut done = 0;
     let mut failure = None;
     let now = handle.log_time();
-    let due =
-        move |state: &State| [answer::pages_to_page_in(state), answer::pages_to_erase(state, now)].concat();
-    for page in handle.search(due).await {
+    let due = handle.search_agenda(move |agenda, state| {
+        [agenda.pages_to_page_in(state), answer::pages_to_erase(state, now)].concat()
+    });
+    for page in due.await {
         match page_in(handle, store, page).await {
             Ok(()) => done += 1,
             Err(error) => failure = Some((page.key, error)),

@@ -8,14 +8,14 @@
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_metadata_state::{Command, Reply, State, answer};
+use carnax_metadata_state::{Command, Reply};
 use carnax_platform::log_repeated;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
 
-/// How often a leader checks all partitions.
+/// How often a leader looks for expired records.
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// Applies retention while this node leads, until `shutdown`.
@@ -39,8 +39,11 @@ pub(crate) async fn run(handle: Handle, shutdown: CancellationToken) {
 async fn retain(handle: &Handle) -> bool {
     loop {
         let now = handle.log_time();
-        let due = move |state: &State| answer::due_retention(state, now, limits::RETAIN_PARTITIONS_MAX);
-        let partitions = handle.search(due).await;
+        let partitions = handle
+            .search_agenda(move |agenda, state| {
+                agenda.due_retention(state, now, limits::RETAIN_PARTITIONS_MAX)
+            })
+            .await;
         if partitions.is_empty() {
             return true;
         }

@@ -14,6 +14,7 @@ use carnax_rpc::{
     PartitionNotice, PlannedSlice, SegmentOutcome, TopicDescription, TopicPage, UnitOutcome, audit_topic_id,
 };
 
+mod agenda;
 mod audit;
 mod check;
 mod compact;
@@ -37,6 +38,7 @@ mod placement;
 mod producer;
 mod queue;
 mod registry;
+mod retention;
 mod table;
 mod tails;
 mod time_search;
@@ -49,12 +51,13 @@ mod wakeup;
 mod work;
 
 pub use crate::cluster::node::Node;
+pub use agenda::Agenda;
 pub use audit::{audit_state, missing_audit_topic};
 pub use check::check_command;
 pub use compact::planner::{CompactionPlanner, plan_compaction};
 pub use due::{DueJob, DueWork, NextJob, describe_job, describe_maintenance, due_jobs, next_job};
 pub use due_object::ObjectTopics;
-pub use fetch::{plan_fetch, plan_fetches};
+pub use fetch::{plan_fetch, plan_fetches, read_inline_slices};
 pub use flush::{FlushPlan, is_flush_due, plan_flush};
 pub use group::classic::{
     ClassicJoinStatus, GroupPhaseTimeout, classic_assignment, classic_heartbeat, classic_join_status,
@@ -69,7 +72,7 @@ pub use inline::{accepts_inline, inline_mark, is_archive_urgent, needs_leader_me
 pub use job::{find_dead, find_orphan_tables, find_orphans, pending_erasure};
 pub use key_erasure::{RunningPlans, blocking_objects, erasures_to_advance, list_erasures, plan_erasure};
 pub use manifest::{list_dead, list_manifests, list_pages};
-pub use merge::{MergePlanner, due_retention, plan_merge};
+pub use merge::{MergePlanner, plan_merge};
 pub use mirror::{
     count_uncopied, describe_mirrored_group, list_awaited_groups, list_copied_acls, list_mirrored_topics,
     mirrors,
@@ -88,6 +91,7 @@ pub use queue::{
     queue_losses, queue_owner, queues_with_expired_leases, received, returns,
 };
 pub use registry::{describe_subject, find_schemas, list_schema_versions};
+pub use retention::due_retention;
 pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};
 pub use tails::SentTails;
 pub use token::principals::{find_rights, list_acls, list_disabled, list_users};

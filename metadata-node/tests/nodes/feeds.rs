@@ -1,15 +1,16 @@
 //! Goal: a frontend is notified only of the partitions that it subscribes to, and only by a node that is current.
 //! Method: compares the feeds of a topic and of one of its partitions; stops the other nodes of a cluster.
 
+use std::time::Duration;
+
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
 use carnax_rpc::{
-    AlterTopic, ExchangeNotices, FeedNotice, FrontendHealth, ReportFrontend, TopicRef, WatchPartitions,
-    WatchedSubject,
+    AlterTopic, FeedNotice, FrontendHealth, ReportFrontend, TopicRef, WatchPartitions, WatchedSubject,
 };
 use carnax_test_support::{finish, simulate};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt as _, Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -94,6 +95,22 @@ fn a_feed_reports_only_the_watched_partition() {
 }
 
 #[test]
+fn the_feed_of_a_follower_reports_a_commit_without_later_entries_or_heartbeats() {
+    simulate(async {
+        let cluster = TestCluster::start(3).await;
+        let mut writer = Writer::open(&cluster, "t").await;
+        let follower = (cluster.leader().await + 1) % 3;
+        let mut feed = watch_topic(&cluster, follower, writer.topic).await;
+
+        for _ in 0..10 {
+            writer.commit(&cluster).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            assert_eq!(feed.next().now_or_never().flatten().unwrap().partitions.len(), 1);
+        }
+    });
+}
+
+#[test]
 fn a_follower_sends_tails_and_confirms_them_only_with_a_quorum() {
     simulate(async {
         let mut cluster = TestCluster::start(3).await;
@@ -143,11 +160,6 @@ fn an_isolated_node_ends_its_feeds_and_accepts_no_reports_of_frontends() {
         };
         cluster.call(report(1)).await.unwrap();
         assert_eq!(cluster.call(report(2)).await.unwrap().others_work, Some(true));
-        cluster.call(ExchangeNotices { notices: vec!["slow: batch".to_owned()] }).await.unwrap();
-        assert_eq!(
-            cluster.call(ExchangeNotices { notices: Vec::new() }).await.unwrap().notices,
-            ["slow: batch"]
-        );
 
         let leader = cluster.leader().await;
         let node = cluster.channel(leader);

@@ -12,7 +12,8 @@ use carnax_core::segment::{PartitionBatches, SegmentWriter};
 use carnax_object_store::{FaultRates, GetRange, ObjectStore, Payload};
 use carnax_rpc::{
     AlterSettings, CommitSegments, CreateTopic, DescribeSettings, FetchFrom, FetchPlan, OpenSession,
-    PlanFetch, SegmentCommit, SegmentOutcome, SessionOpened, TopicRef, UnitCommit, UnitOutcome,
+    PlanFetch, ReadInlineSlices, SegmentCommit, SegmentOutcome, SessionOpened, SliceRef, TopicRef,
+    UnitCommit, UnitOutcome,
 };
 use carnax_test_support::{simulate, wait_until};
 
@@ -120,13 +121,21 @@ pub(crate) async fn plan(cluster: &TestCluster, partition: u32) -> FetchPlan {
     cluster.call(request).await.unwrap()
 }
 
-/// The values of all records with their offsets, from the plan or from the object store.
+/// The values of all records with their offsets, from the nodes or from the object store.
 pub(crate) async fn records(cluster: &TestCluster, partition: u32) -> Vec<(u64, String)> {
     let plan = plan(cluster, partition).await;
     let mut records = Vec::new();
     for slice in &plan.slices {
-        let bytes = match plan.inline_bytes(slice) {
-            Some(bytes) => bytes.clone(),
+        let bytes = match plan.inline_slice(slice).map(|inline| inline.bytes.clone()) {
+            Some(Some(attached)) => attached,
+            Some(None) => {
+                let on = TopicPartition { topic: plan.topic_id, partition: PartitionIndex(partition) };
+                let request = ReadInlineSlices { slices: vec![SliceRef::new(on, slice)] };
+                let found = cluster.call(request).await.unwrap().slices.remove(0);
+                // The leader has flushed it since the plan.
+                let Some(bytes) = found else { return Box::pin(self::records(cluster, partition)).await };
+                bytes
+            }
             None => {
                 let key = slice.segment.to_string();
                 cluster.store.inner().get(&key, GetRange::Bytes(slice.bytes)).await.unwrap().0

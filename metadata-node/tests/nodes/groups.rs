@@ -10,7 +10,7 @@ use carnax_core::problem::Problem;
 use carnax_platform::rpc::{CallError, Channel};
 use carnax_rpc::{
     CommitOffsets, CreateTopic, DescribeGroup, GroupDescription, GroupPhase, Heartbeat, JoinGroup,
-    MemberAssignment, OffsetCommit, TransferLeadership,
+    MemberAssignment, OffsetCommit, RepeatCalls, RepeatedCall, RepeatedReply, TransferLeadership,
 };
 use carnax_test_support::{Deadline, simulate, wait_for_ok, wait_until};
 use tokio::task::JoinHandle;
@@ -301,5 +301,21 @@ fn neither_a_pause_of_the_only_node_nor_a_jump_of_its_clock_counts_as_silence() 
         })
         .await;
         steady.send_heartbeat().await.unwrap();
+    });
+}
+
+#[test]
+fn a_batch_extends_the_sessions_of_its_members_and_omits_refusals() {
+    simulate(async {
+        let cluster = start(3).await;
+        let member = Member::join(&cluster, "m", SECOND * 2).await;
+        let unknown = Heartbeat { member: "unknown".parse().unwrap(), ..member.heartbeat() };
+        let batch = RepeatCalls { calls: [unknown, member.heartbeat()].map(RepeatedCall::Heartbeat).into() };
+
+        for _ in 0..10 {
+            tokio::time::sleep(SECOND).await;
+            let replies = cluster.call(batch.clone()).await.unwrap().replies;
+            assert_eq!(replies, [None, Some(RepeatedReply::Assignment(member.assignment.clone()))]);
+        }
     });
 }

@@ -139,9 +139,14 @@ fn a_combined_call_sends_an_inline_slice_once() {
         let calls = CombinedCalls { calls: (0..3).map(call).collect(), restores_slices: true };
         let lengths = leader.stream(calls, TIMEOUT).await.unwrap().map_ok(|(_, reply)| {
             let Ok(WorkerReply::Received(received)) = reply else { panic!("{reply:?}") };
-            received.leased[0].messages.plan.as_ref().unwrap().inline[0].bytes.len()
+            received.leased[0].messages.plan.as_ref().unwrap().inline[0]
+                .bytes
+                .as_ref()
+                .map(|bytes| bytes.len())
         });
-        assert_eq!(lengths.try_collect::<Vec<_>>().await.unwrap(), [100, 0, 0]);
+        let mut lengths: Vec<_> = lengths.try_collect().await.unwrap();
+        lengths.sort_unstable();
+        assert_eq!(lengths, [None, None, Some(100)]);
     });
 }
 

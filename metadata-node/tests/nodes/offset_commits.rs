@@ -6,7 +6,10 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_platform::rpc::CallError;
-use carnax_rpc::{AlterSettings, CommitOffsets, CommittedNow, FetchOffsets, OffsetCommit};
+use carnax_rpc::{
+    AlterSettings, CommitOffsets, CommittedNow, FetchOffsets, OffsetCommit, REPEATED_CALLS_MAX, RepeatCalls,
+    RepeatedCall, RepeatedReply,
+};
 use carnax_test_support::{simulate, wait_until};
 use tokio::time::sleep;
 
@@ -77,6 +80,21 @@ fn unchanged_commits_add_no_entries_and_other_ones_are_stored_or_refused() {
         assert_eq!(cluster.call(former).await.unwrap_err().code, ErrorCode::UnknownMember);
         cluster.call(fixture.commit(11)).await.unwrap();
         assert_eq!(fixture.committed().await, Some(Offset(11)));
+    });
+}
+
+#[test]
+fn a_batch_answers_only_unchanged_commits_and_stores_none() {
+    simulate(async {
+        let fixture = Fixture::start(3).await;
+        let former = CommitOffsets { member: Some(("m".parse().unwrap(), 1)), ..fixture.commit(10) };
+        let calls = [fixture.commit(11), fixture.commit(10), former].map(RepeatedCall::Commit).into();
+        let replies = fixture.cluster.call(RepeatCalls { calls }).await.unwrap().replies;
+        assert_eq!(replies, [None, Some(RepeatedReply::CommitUnchanged), None]);
+        assert_eq!(fixture.committed().await, Some(Offset(10)));
+
+        let calls = vec![RepeatedCall::Commit(fixture.commit(10)); REPEATED_CALLS_MAX + 1];
+        assert_eq!(fixture.cluster.call(RepeatCalls { calls }).await.unwrap_err().code, ErrorCode::TooLarge);
     });
 }
 

@@ -23,7 +23,9 @@ STORE = "carnax-s3-test-server"
 COLUMNS = ["MB/s", "seconds", "p50 ms", "p99 ms", "cores", "CPU s/GB", "MiB", "PUT/s", "% inline", "% merged", "$ requests", "$ servers", "$ clients"]
 # Workload and figure. The baseline is Kafka, except for `merges`, where it is the first folder of programs.
 RATIOS = [("full-speed", "MB/s"), ("steady", "p99 ms"), ("steady", "cores"), ("streams", "seconds"), ("streams-1kB", "seconds")]
-RATIOS += [("mirror-maker", "MB/s"), ("consumer", "MB/s"), ("large-batches", "MB/s"), ("merges", "CPU s/GB")]
+RATIOS += [("mirror-maker", "MB/s"), ("consumer", "MB/s"), ("consumer-small-batches", "MB/s"), ("large-batches", "MB/s"), ("merges", "CPU s/GB")]
+# The lowest acceptable ratios with `quorum`, by workload.
+QUORUM_TARGETS = {"full-speed": 2.5, "consumer": 1.2, "consumer-small-batches": 1.2}
 
 
 class Comparison:
@@ -60,14 +62,16 @@ class Comparison:
             print(f"{name} on {label}: {time.monotonic() - start:.0f} s", file=sys.stderr)
 
     def print_ratios(self, first_programs: str) -> None:
-        print("\n| workload | figure | system | relative to | ratio | remarks |\n|---|---|---|---|--:|---|")
+        print("\n| workload | figure | system | relative to | ratio | target | remarks |\n|---|---|---|---|--:|--:|---|")
         for name, figure in RATIOS:
             results = self.results.get(name, {})
             for label, result in results.items():
                 baseline = f"{first_programs}, {label.rpartition(', ')[2]}" if name == "merges" else KAFKA
                 if label != baseline and baseline in results and figure in result.figures and results[baseline].figures.get(figure):
                     remarks = [*result.remarks, *(f"baseline: {remark}" for remark in results[baseline].remarks)]
-                    print_row(name, figure, label, baseline, number(result.figures[figure] / results[baseline].figures[figure]), "; ".join(remarks))
+                    ratio = result.figures[figure] / results[baseline].figures[figure]
+                    target = QUORUM_TARGETS.get(name) if label.endswith("quorum") else None
+                    print_row(name, figure, label, baseline, number(ratio), f"≥ {target}" if target else "", "; ".join(remarks))
 
 
 def median(rounds: list[Result]) -> Result:

@@ -1,15 +1,12 @@
 """The cluster of a benchmark: frontends in up to three zones, by default without access tokens."""
 
-import concurrent.futures
 import contextlib
 import dataclasses
 import itertools
 import pathlib
-import random
 import socket
 import struct
 import threading
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -20,9 +17,10 @@ from harness.servers import KAFKA_PORT, Server
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
 ZONES = ["zone-a", "zone-b", "zone-c"]
-# The default PUT budget of a frontend.
+# The default uploads per second of a frontend: those that all writers share, and the ceiling with blocked writers.
 PUTS_PER_SECOND = 4
-SPENDERS_PER_FRONTEND = 24
+PUTS_PER_SECOND_MAX = 25
+INLINE_BYTES = "carnax_frontend_inline_bytes_total"
 SEGMENTS = "carnax_frontend_segments_total"
 
 
@@ -39,8 +37,7 @@ class Cluster(servers.Cluster):
     def __init__(self, programs: pathlib.Path, store: pathlib.Path, plan: Plan, has_tokens: bool = False) -> None:
         super().__init__(programs, store, Loopback(), plan.frontends, has_tokens)
         self.plan, self.balancer = plan, self.network.add("balancer")
-        # As in the deployment templates.
-        self.settings["MALLOC_MMAP_THRESHOLD_"] = "1048576"
+        self.settings |= servers.ALLOCATOR_SETTINGS
         self.authority = self.require_tls(self.balancer) if plan.tls else None
         for frontend, zone in zip(self.frontends, itertools.cycle(ZONES)):
             frontend.timeout = DEADLINE_SECONDS
@@ -92,42 +89,24 @@ class Cluster(servers.Cluster):
         for deleted in self.get("/v1/deleted-topics")["topics"]:
             self.frontends[0].call("DELETE", f"/v1/deleted-topics/{deleted['name']}/{deleted['topic_id']}")
 
+    def wait_for_small_appends(self) -> None:
+        """The nodes of a new cluster refuse them at first, and a frontend then uploads its segments for a while."""
+
+        def is_inline() -> bool:
+            before = self.metric(INLINE_BYTES)
+            self.frontends[0].call("POST", "/v1/topics/probe/records", {"records": [{"value": "x"}]})
+            return self.metric(INLINE_BYTES) > before
+
+        self.create_topic("probe", 1, "quorum")
+        wait_for("small append", is_inline, pause_seconds=0.3)
+        self.remove_topic("probe")
+
     def stored_records(self, topic: str) -> int:
         return sum(int(partition["high_watermark"]) for partition in self.get(f"/v1/topics/{topic}")["partition_offsets"])
 
     def metric(self, name: str) -> float:
         """The sum over all frontends."""
         return sum(frontend.metric(name, must_exist=True) for frontend in self.frontends)
-
-    def spend_put_budget(self) -> None:
-        """Appends tiny records to a temporary topic until no frontend has requests of the last minute left, as under a lasting load."""
-        self.create_topic("budget", 1)
-        ended = threading.Event()
-        samples: list[tuple[float, list[float]]] = []
-
-        def append(frontend: Server) -> None:
-            # Without pauses, these writers would be held back by their responses, and get the savings of the day.
-            while not ended.wait(random.uniform(0, 0.5)):
-                frontend.call("POST", "/v1/topics/budget/partitions/0/records", {"records": [{"value": "x"}]})
-
-        def is_spent() -> bool:
-            """In the last two seconds, or longer on a busy machine, no frontend has written more segments than its budget allows."""
-            time.sleep(0.4)
-            samples.append((time.monotonic(), [frontend.metric(SEGMENTS, must_exist=True) for frontend in self.frontends]))
-            if len(samples) < 5:
-                return False
-            (start, before), (end, after) = samples[-5], samples[-1]
-            return all(new - old <= max(2, end - start) * PUTS_PER_SECOND + 2 for old, new in zip(before, after, strict=True))
-
-        with concurrent.futures.ThreadPoolExecutor(SPENDERS_PER_FRONTEND * len(self.frontends)) as pool:
-            spenders = [pool.submit(append, frontend) for frontend in self.frontends * SPENDERS_PER_FRONTEND]
-            try:
-                wait_for("end of the PUT budget", lambda: any(spender.done() for spender in spenders) or is_spent())
-            finally:
-                ended.set()
-        for spender in spenders:
-            spender.result()
-        self.remove_topic("budget")
 
 
 @contextlib.contextmanager

@@ -1,14 +1,16 @@
-"""Goal: with the savings spent, the appends of default Kafka clients take the cheaper way, and are stored once.
+"""Goal: the appends of default Kafka clients take the cheaper way, and are stored once. Python producers lose no record of a burst.
 
 Method: runs workloads of beside_kafka.py briefly on one frontend, without Apache Kafka, and counts uploads and inline bytes.
+The bursts are smaller than those of the benchmark, and their timeouts are shorter in proportion.
 """
 
 import argparse
 import dataclasses
 import pathlib
 
+from bursts import PRODUCERS, burst
 from clients import installed
-from cluster import PUTS_PER_SECOND
+from cluster import PUTS_PER_SECOND, PUTS_PER_SECOND_MAX
 from comparison import systems
 from comparison.workloads import LARGE_BATCHES, Options, Producers, Result
 
@@ -19,6 +21,10 @@ INLINE_SEGMENT_BYTES_MAX = 128 * 1_024
 INLINE_BYTES_BEFORE_REFUSAL_MIN = 8 * 2**20
 # The first requests of a producer are small, and the budget grows while the counters are read.
 SPARE_UPLOADS = 3
+# Five batches of 16 KiB are in flight, and most uploads have all of them.
+BLOCKED_UPLOAD_BYTES_MIN = 60_000
+# At four uploads per second, about 240 of these records would be stored before the timeout.
+BURST_RECORDS = 400
 
 
 def is_inline(result: Result) -> bool:
@@ -31,12 +37,14 @@ def has_large_uploads(result: Result) -> bool:
 
 
 def shares_uploads(result: Result) -> bool:
-    """Twice the PUT budget, because larger segments cost less, and the budget for small appends pays for some."""
+    """Twice the PUT budget, because larger segments cost less."""
     return result.growth["uploads"] <= SPARE_UPLOADS + 2 * PUTS_PER_SECOND * result.growth["seconds"]
 
 
-def is_uploaded_within_budget(result: Result) -> bool:
-    return result.growth["inline"] == 0 and shares_uploads(result)
+def has_full_uploads_within_ceiling(result: Result) -> bool:
+    """The token bucket holds the uploads of two more seconds."""
+    uploads_max = min(PUTS_PER_SECOND_MAX * (result.growth["seconds"] + 2), result.growth["appended"] / BLOCKED_UPLOAD_BYTES_MIN)
+    return result.growth["inline"] == 0 and result.growth["uploads"] <= SPARE_UPLOADS + uploads_max
 
 
 CASES = [
@@ -45,7 +53,7 @@ CASES = [
     ("librdkafka at 1,000 records per second", "quorum", Producers(rate=1_000, is_librdkafka=True), shares_uploads),
     # After this case, the nodes may refuse small appends for a while.
     ("Java at full speed", "quorum", Producers(), is_inline),
-    ("Java at full speed", "bucket", Producers(), is_uploaded_within_budget),
+    ("Java at full speed", "bucket", Producers(), has_full_uploads_within_ceiling),
 ]
 
 
@@ -60,7 +68,7 @@ def main() -> None:
     parser.add_argument("--store", type=pathlib.Path, help="carnax-s3-test-server, if it is not in that folder")
     arguments = parser.parse_args()
     programs = arguments.programs.resolve()
-    # More records than the 2 MiB that a frontend can save for small appends.
+    # More records than the burst that a frontend allows for small appends.
     options = Options(installed("java") / "4.3", seconds=2, warm_up=0, records_min=3_000)
 
     failures = []
@@ -79,6 +87,12 @@ def main() -> None:
             print(f"{'ok' if has_passed else 'FAILED'}: {name}, {durability}: {counts}", flush=True)
             if not has_passed:
                 failures.append(f"{name}, {durability}: expected {is_expected.__name__}")
+
+        for library in PRODUCERS:
+            stored = burst(carnax.cluster, library, BURST_RECORDS).stored
+            print(f"{'ok' if stored == BURST_RECORDS else 'FAILED'}: burst of {library}: {stored} of {BURST_RECORDS} records stored", flush=True)
+            if stored != BURST_RECORDS:
+                failures.append(f"burst of {library}: expected {BURST_RECORDS} records, actual {stored}")
         assert not failures, "; ".join(failures)
 
 

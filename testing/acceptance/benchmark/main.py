@@ -17,12 +17,13 @@ import report
 from clients import JAVA, OLD_LIBRDKAFKA, installed
 from cluster import Plan
 from failover import frontend_killed, leader_killed
-from first_trial import first_trial
+from http_callers import http_loop, http_writers, pausing_callers, quorum_job
+from idle_leader import idle_leader
 from jobs.tenants import tenants
 from run import Run
 from throughput import kafka_throughput, throughput
 from transactions import commit_time, transactional_producer
-from workloads import Pipeline, idle_partitions, merge_rate, quorum_producers, restarts, waiting_loop, wide_producer
+from workloads import Pipeline, idle_partitions, java_on_bucket, merge_rate, quorum_producers, restarts, waiting_loop, wide_producer
 
 
 def jobs(run: Run) -> None:
@@ -31,6 +32,14 @@ def jobs(run: Run) -> None:
     from jobs.compare import compare
 
     asyncio.run(compare(run, installed("peers")))
+
+
+def python_bursts(run: Run) -> None:
+    # The other rows use the Python clients only in child processes.
+    sys.path.append(str(installed("python")))
+    from bursts import report_bursts
+
+    report_bursts(run)
 
 
 # Too short for a steady number of GETs, which come in bursts with each merge.
@@ -49,7 +58,13 @@ ROWS: dict[str, Callable[[Run], None]] = {
     "pipeline-quorum": dataclasses.replace(VARIANT, durability="quorum", p50_ms_max=30, p99_ms_max=None, puts_max=2),
     "producers-quorum": quorum_producers,
     "idle-partitions": idle_partitions,
-    "first-trial": first_trial,
+    "java-bucket": java_on_bucket,
+    "python-bursts": python_bursts,
+    "http-loop": http_loop,
+    "http-pausing": pausing_callers,
+    "http-writers": http_writers,
+    "quorum-job": quorum_job,
+    "idle-leader": idle_leader,
     "waiting-loop": waiting_loop,
     "transaction-commit": commit_time,
     "transaction-producer": transactional_producer,
@@ -66,7 +81,7 @@ ROWS: dict[str, Callable[[Run], None]] = {
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin-dir", type=pathlib.Path, required=True, help="folder with the servers, carnax-s3-test-server and carnax")
-    parser.add_argument("--old-bin-dir", type=pathlib.Path, help="a build to compare with, in `first-trial`, `jobs`, `tenants` and `throughput…`")
+    parser.add_argument("--old-bin-dir", type=pathlib.Path, help="a build to compare with, in `jobs`, `tenants` and `throughput…`")
     parser.add_argument("--seconds", type=float, default=60, help="measured time of the main workloads; the others take a part of it")
     parser.add_argument("--rows", default=",".join(ROWS), help="workloads, comma-separated")
     arguments = parser.parse_args()

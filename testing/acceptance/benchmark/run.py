@@ -1,14 +1,18 @@
 """The settings of a run, and the clusters of its workloads."""
 
+import concurrent.futures
 import contextlib
 import pathlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
 
 import report
 from cluster import Cluster, Plan, running
 
 # The manual's sums for two cores: a frontend with Kafka clients and one merge, and the machine of a metadata node.
 MEMORY_MIB_MAX = {"frontend": 2_176 + 300, "metadata node": 2_048}
+
+Figures = TypeVar("Figures")
 
 
 class Run:
@@ -39,6 +43,15 @@ class Run:
         for kind, servers in [("frontend", cluster.frontends), ("metadata node", cluster.nodes)]:
             if (peak := max(server.peak_mib for server in servers)) > self.peaks.get(kind, (0, ""))[0]:
                 self.peaks[kind] = peak, self.name
+
+    def side_by_side(self, cases: Sequence[tuple[Plan, Callable[[Cluster], Figures]]]) -> list[Figures]:
+        """Runs the cases at the same time, each on a new cluster. This suits workloads that mostly wait."""
+        self.end_cluster()
+        with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(len(cases)) as pool:
+            # Only servers that the main thread has started end with this program.
+            clusters = [stack.enter_context(running(self.programs, self.programs / "carnax-s3-test-server", plan)) for plan, _ in cases]
+            results = [pool.submit(measure, cluster) for cluster, (_, measure) in zip(clusters, cases, strict=True)]
+            return [result.result() for result in results]
 
     def end_cluster(self) -> None:
         self.current = None

@@ -4,15 +4,16 @@ import dataclasses
 import time
 
 import report
-from clients import JAVA, KAFKA_PYTHON, LIBRDKAFKA, Library, Load
-from cluster import SEGMENTS, ZONES, Plan
+from clients import JAVA, KAFKA_PYTHON, LIBRDKAFKA, Library, Load, java_classes
+from cluster import INLINE_BYTES, SEGMENTS, ZONES, Cluster, Plan
 from harness.waiting import wait_for
 from run import Run
 from traffic import Traffic
 
 # A byte on the Raft path crosses zones this often: to the leader, to two followers, and to two of three readers.
 ZONE_CROSSINGS = 4.67
-INLINE_BYTES = "carnax_frontend_inline_bytes_total"
+APPENDED_BYTES = "carnax_frontend_appended_bytes_total"
+UPLOADS = "carnax_frontend_upload_seconds_count"
 MERGED_BYTES = "carnax_frontend_merged_bytes_total"
 PLANNED_PARTITIONS = "carnax_frontend_planned_partitions_total"
 # A replay takes little more than a second, and so can one slow GET.
@@ -40,8 +41,6 @@ class Pipeline:
         with run.cluster(self.plan) as cluster:
             load = Load(run.name, self.partitions, rate=500, durability=self.durability)
             traffic = Traffic(cluster, self.library, load, len(ZONES), with_consumers=True)
-            if self.durability == "bucket":
-                cluster.spend_put_budget()
             window = traffic.measure(run.seconds * self.share_of_seconds, [INLINE_BYTES, MERGED_BYTES])
             produce_p50, produce_p99, _ = window.percentiles(traffic.acknowledged)
             p50, p99, _ = window.percentiles(traffic.received)
@@ -112,6 +111,27 @@ def waiting_loop(run: Run) -> None:
             report.line(run.name, f"{durability}, p50, ms", p50, at_most=target, details=details)
 
 
+def java_on_bucket(run: Run) -> None:
+    """A Java producer at full speed on one `bucket` partition: with the default budget, and with two ways to have none."""
+
+    def produce(cluster: Cluster) -> tuple[float, float, float]:
+        traffic = Traffic(cluster, JAVA, Load("java", 1, window=500))
+        window = traffic.measure(run.seconds, [APPENDED_BYTES, UPLOADS])
+        traffic.replay()
+        upload_bytes = window.metrics[APPENDED_BYTES] / window.metrics[UPLOADS]
+        return window.rate(traffic.acknowledged) * traffic.load.bytes / 1e6, upload_bytes / 1e3, window.requests["put"]
+
+    java_classes()
+    unlimited = [("--puts-per-second", "1000"), ("--linger-ms", "0")]
+    (rate, upload_kb, puts), *others = run.side_by_side([(Plan(frontends=1, flags=flags), produce) for flags in [(), *unlimited]])
+
+    report.line(run.name, "MB/s", rate, details=f"{puts:.1f} PUT/s")
+    report.line(run.name, "mean upload, kB", upload_kb, at_least=60)
+    for flags, (other_rate, other_kb, other_puts) in zip(unlimited, others, strict=True):
+        details = f"{other_rate:.2f} MB/s, uploads of {other_kb:.0f} kB, {other_puts:.1f} PUT/s"
+        report.line(run.name, f"relative to `{' '.join(flags)}`", rate / other_rate, at_least=0.9, details=details)
+
+
 def quorum_producers(run: Run) -> None:
     """Producers that send as fast as they can, and whose libraries keep little in flight."""
     cases = [("Java", JAVA, 1, 4), ("kafka-python", KAFKA_PYTHON, 1, 2), ("kafka-python", KAFKA_PYTHON, 12, 3)]
@@ -132,7 +152,6 @@ def wide_producer(run: Run) -> None:
     run.end_cluster()
     with run.cluster(Plan(frontends=1)) as cluster:
         traffic = Traffic(cluster, JAVA, Load("wide", 1_500, rate=10_000, bytes=220))
-        cluster.spend_put_budget()
         window = traffic.measure(run.seconds / 3, [SEGMENTS])
         traffic.replay()
         segments, (p50, _, _) = window.metrics[SEGMENTS], window.percentiles(traffic.acknowledged)
@@ -155,7 +174,7 @@ def merge_rate(run: Run) -> None:
         load = Load("backlog", 64, window=20_000)
         traffic = Traffic(cluster, JAVA, load)
         backlog = run.seconds * 8e6
-        traffic.during(lambda: wait_for("backlog", lambda: cluster.metric("carnax_frontend_appended_bytes_total") >= backlog))
+        traffic.during(lambda: wait_for("backlog", lambda: cluster.metric(APPENDED_BYTES) >= backlog))
         cluster.take_store_requests()
         worker = cluster.add_frontend("worker", "--roles", "maintain", "--merge-workers", "1")
         worker.start()

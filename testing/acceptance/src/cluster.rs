@@ -283,8 +283,9 @@ impl ProcessCluster {
             // A short interval limits the records that a restore loses, and the time until a cluster is idle.
             ("CARNAX_BACKUP_INTERVAL_MS", "500"),
             ("NO_COLOR", "1"),
-            // The value of the deployment templates (`docs/reference/limits.md`).
+            // The values of the deployment templates (`docs/reference/limits.md`).
             ("MALLOC_MMAP_THRESHOLD_", "1048576"),
+            ("MALLOC_TRIM_THRESHOLD_", "4194304"),
         ];
         if let Some(endpoint) = &self.plan.sqs_endpoint {
             environment.push(("AWS_ENDPOINT_URL_SQS", endpoint));

@@ -139,7 +139,12 @@ impl Observer {
             max_slices: ROWS_MAX,
             takes_inline: true,
         };
-        if channel.call(request, RPC_TIMEOUT).await?.inline.iter().any(|slice| slice.bytes.len() > size) {
+        let plan = channel.call(request, RPC_TIMEOUT).await?;
+        if plan
+            .slices
+            .iter()
+            .any(|slice| slice.bytes.length > size as u64 && plan.inline_slice(slice).is_some())
+        {
             self.recorder.count("larger small appends found");
             self.seeks_larger_append = false;
         }

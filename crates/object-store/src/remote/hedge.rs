@@ -8,7 +8,7 @@
 //! The less credit for second copies is left, the longer a request must take to get one. With a fixed threshold, requests
 //! that are only a little slow would use up the credit, and none would be left for those that take a second.
 //!
-//! Design: `docs/dev/design/put-budget.md`.
+//! Design: `docs/dev/design/object-stores.md`.
 
 use std::time::Duration;
 

@@ -23,7 +23,9 @@ use tower::ServiceExt as _;
 
 use super::codec::{Frames, decode_all, encode};
 use super::encoded::{AnyReply, EncodedCall};
-use super::{BidirectionalCall, LEVEL, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status};
+use super::{
+    BidirectionalCall, FRAME_BYTES_MAX, LEVEL, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status,
+};
 use crate::network::Network;
 use crate::requests::RequestIds;
 use crate::telemetry;
@@ -110,6 +112,7 @@ impl Channel {
             .connect_timeout(settings.connect_timeout)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(STREAM_WINDOW_BYTES * 2)
+            .max_frame_size(FRAME_BYTES_MAX)
             // Cancelled calls are not remembered. HTTP/2 would remember them for a second of system time, which would
             // make the order of errors in a simulation depend on the real clock. Late responses are expected and must
             // not close the connection.

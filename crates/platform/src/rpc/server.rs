@@ -24,7 +24,9 @@ use tracing::Instrument;
 
 use super::codec::{Encoded, Frames, decode, decode_all, encode};
 use super::connections::{Connections, Origin};
-use super::{BidirectionalCall, Channel, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status};
+use super::{
+    BidirectionalCall, Channel, FRAME_BYTES_MAX, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status,
+};
 use crate::network::{Listener, Peer};
 use crate::requests::RequestIds;
 use crate::telemetry;
@@ -265,6 +267,7 @@ pub async fn serve_within(
         .max_concurrent_streams(CONCURRENT_STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(STREAM_WINDOW_BYTES * 2)
+        .max_frame_size(FRAME_BYTES_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .add_service(Service(Arc::new(router)))

@@ -41,9 +41,9 @@ impl StreamCall for CombinedCalls {
     type Item = (usize, Result<WorkerReply, Problem>);
 }
 
-/// The last inline slice of each partition in the replies to one [`CombinedCalls`].
+/// The last attached inline slice of each partition in the replies to one [`CombinedCalls`].
 ///
-/// Workers that take single messages get them from the same slice. It is sent once, and then without bytes, which no real
+/// Workers that take single messages get them from the same slice. It is sent once, and then with empty bytes, which no real
 /// slice is. Both ends must pass all replies through this type, in the order of the stream.
 #[derive(Debug, Default)]
 pub struct RepeatedSlices(BTreeMap<TopicPartition, Bytes>);
@@ -76,8 +76,9 @@ impl RepeatedSlices {
     fn visit(&mut self, reply: &mut WorkerReply, visit: fn(&mut Bytes, &mut Bytes)) {
         let WorkerReply::Received(received) = reply else { return };
         for LeasedRange { messages, .. } in &mut received.leased {
-            for slice in messages.plan.iter_mut().flat_map(|plan| &mut plan.inline) {
-                visit(&mut slice.bytes, self.0.entry(messages.range.on).or_default());
+            let inline = messages.plan.iter_mut().flat_map(|plan| &mut plan.inline);
+            for bytes in inline.flat_map(|slice| &mut slice.bytes) {
+                visit(bytes, self.0.entry(messages.range.on).or_default());
             }
         }
     }
@@ -101,7 +102,7 @@ mod tests {
             slices: Vec::new(),
             page: None,
             applied: LogIndex(1),
-            inline: vec![InlineSlice { base_offset: Offset::ZERO, bytes: bytes.into() }],
+            inline: vec![InlineSlice { base_offset: Offset::ZERO, bytes: Some(bytes.into()) }],
         };
         let range = MessageRange { on, from: Offset::ZERO, to: Offset(1) };
         let messages = ReadableRange { topic: "t".parse().unwrap(), range, plan: Some(plan) };

@@ -38,7 +38,7 @@ pub struct JoinQueue {
 }
 
 /// Extends the session of a member and returns its assignment. Served by the leader, and writes nothing to the log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HeartbeatQueue {
     pub queue: GroupName,
     /// The member id; `unknown_member` if it is not in the queue, or the queue does not exist.

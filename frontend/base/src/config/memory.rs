@@ -43,7 +43,7 @@ pub struct MemorySettings {
     /// Memory for fetches in progress; above it, new ones are rejected with status 429 [default: 64 to 256 MiB]
     #[arg(long, env = "CARNAX_FETCH_MEMORY_BYTES", value_name = "BYTES", value_parser = parse_bytes)]
     pub fetch_memory_bytes: Option<u64>,
-    /// Size of the read cache for objects [default: 64 to 256 MiB]
+    /// Size of the read cache for objects and small appends [default: 64 to 256 MiB]
     #[arg(long, env = "CARNAX_CACHE_BYTES", value_name = "BYTES", value_parser = parse_bytes)]
     pub cache_bytes: Option<u64>,
     /// Exports of tables that run for requests at the same time.

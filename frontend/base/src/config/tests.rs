@@ -28,14 +28,15 @@ fn put_requests_are_limited_where_they_have_a_price_and_no_linger_is_set() {
     let rate = |url: &str, arguments: &[&str]| {
         let required = ["carnax-frontend", "--metadata", "a:1", "--object-store", url];
         let options = Options::try_parse_from(required.iter().chain(arguments)).unwrap();
-        options.settings.append.put_rate(&options.settings.object_store)
+        let budget = options.settings.append.put_budget(&options.settings.object_store);
+        budget.map(|budget| [budget.shared_per_second, budget.ceiling_per_second])
     };
     for url in ["s3://bucket", "gs://bucket", "az://container"] {
-        assert_eq!(rate(url, &[]), Some(4.0), "{url}");
+        assert_eq!(rate(url, &[]), Some([4.0, 25.0]), "{url}");
     }
     assert_eq!(rate("file:///tmp/x", &[]), None);
     assert_eq!(rate("s3://bucket", &["--linger-ms", "0"]), None);
-    assert_eq!(rate("s3://bucket", &["--linger-ms", "0", "--puts-per-second", "0.5"]), Some(0.5));
+    assert_eq!(rate("s3://bucket", &["--linger-ms", "0", "--puts-per-second", "0.5"]), Some([0.5, 0.5]));
     for invalid in ["0", "-1", "NaN", "20000", "x"] {
         assert!(parse_rate(invalid).is_err(), "{invalid}");
     }

@@ -170,10 +170,16 @@ async fn append(
     let placements = records.placements();
     let records = AppendRecords::Topic(records);
     let token = caller.account().cloned();
-    let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
+    let request = AppendRequest {
+        records,
+        deduplication,
+        memory: Arc::new(memory),
+        token,
+        caller: timing.caller.clone(),
+    };
     let (appended, topics) =
         services.queues.append(&services.accept, request, parts.extensions.get().copied()).await?;
-    let header = timing.finish(services, caller, &topics, appended.budget_wait);
+    let header = timing.finish(appended.budget_wait);
     let ids = placements.and_then(|placements| placements.ids(&appended, &topics));
     Ok((header, Json(TopicAppended { response: response(appended, &topics)?, ids })))
 }

@@ -130,7 +130,7 @@ pub(crate) async fn append(
         Parsed::Append(records) => records,
         Parsed::OnlyAck(settlement) => {
             Box::pin(acknowledge(&services, &caller, settlement)).await?;
-            let header = timing.finish(&services, &caller, &TopicsByName::new(), Duration::ZERO);
+            let header = timing.finish(Duration::ZERO);
             let response = AtomicAppendResponse { results: Vec::new(), duplicate: false };
             return Ok((header, Json(AtomicAppended { response, ids: None })));
         }
@@ -144,10 +144,16 @@ pub(crate) async fn append(
     reserve_more(&mut memory, records.extra_memory(), services.settings.append.append_memory_bytes)?;
     let records = AppendRecords::Atomic(records);
     let token = caller.account().cloned();
-    let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
+    let request = AppendRequest {
+        records,
+        deduplication,
+        memory: Arc::new(memory),
+        token,
+        caller: timing.caller.clone(),
+    };
     let appended = services.queues.append(&services.accept, request, limit).await;
     let (appended, topics) = appended.map_err(|problem| described(problem, queue.as_ref()))?;
-    let header = timing.finish(&services, &caller, &topics, appended.budget_wait);
+    let header = timing.finish(appended.budget_wait);
     let ids = placements.and_then(|placements| placements.ids(&appended, &topics));
     Ok((header, Json(AtomicAppended { response: response(appended, &topics), ids })))
 }

@@ -1,6 +1,6 @@
 //! `/v1/groups`: consumer groups, their members and offsets.
 //!
-//! Frontends keep no group state, so any frontend can serve any call.
+//! Frontends answer from no group state of their own, so any frontend can serve any call.
 
 mod classic;
 pub(crate) mod offsets;
@@ -112,7 +112,7 @@ pub(crate) async fn heartbeat(
     let member = parameters::member(&member)?;
     let HeartbeatRequest { epoch, assignment_epoch } = read_document(&services, body, &headers).await?;
     let command = Heartbeat { group, member: member.clone(), epoch, assignment_epoch, kafka: None };
-    let assigned = services.client.idempotent_command(command).await?;
+    let assigned = services.client.heartbeat(command, std::future::pending()).await?;
     Ok(Json(assignment(member, assigned)))
 }
 

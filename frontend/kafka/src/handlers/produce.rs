@@ -1,6 +1,5 @@
 //! Produce: appends batches to partitions, each independently of the others.
 
-mod batching;
 mod forward;
 mod rules;
 
@@ -17,9 +16,9 @@ use carnax_frontend_base::access::memory::reserve_more;
 use carnax_frontend_base::health::fault::EARLIER_FAILURE;
 use carnax_frontend_base::metadata_client::topics::{FoundTopic, Topic};
 use carnax_frontend_log::append::accept::partitions::{
-    AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend,
+    AppendedPartition, KafkaSender, PartitionAppend, RefusedAppend, SubmittedAppend,
 };
-use carnax_frontend_log::append::{Batching, BudgetWait, draining};
+use carnax_frontend_log::append::draining;
 use carnax_kafka::message::produce::{
     ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition, ProducedTopic,
 };
@@ -27,7 +26,6 @@ use carnax_kafka::{ApiKey, KafkaError, Uuid};
 use carnax_rpc::Predecessor;
 use carnax_rpc::acl::Operation;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedSemaphorePermit};
-use tokio::time::Instant;
 
 use super::producer_id;
 use super::topic_lookup::{TopicKey, find_all};
@@ -36,7 +34,6 @@ use crate::engines::Answer;
 use crate::error;
 use crate::frame_reader::PRODUCE_OVERHEAD_BYTES;
 use crate::predecessors::{Arrival, NotedBatch, Predecessors};
-use crate::request_window::PendingRequest;
 use crate::server::{KafkaServer, report};
 use rules::Rules;
 
@@ -50,19 +47,16 @@ struct PendingTopic {
     name: String,
     topic_id: Option<Uuid>,
     found: Option<Arc<Topic>>,
-    batching: Batching,
     /// The response for each partition that was refused or forwarded instead of submitted.
     partitions: Vec<Result<i32, ProducedPartition>>,
     /// One for each partition.
     noted: Vec<Option<NotedBatch>>,
 }
 
-/// The client that has sent a request, and when.
+/// The client that has sent a request.
 pub(crate) struct Sender {
     pub(crate) connection: Arc<ConnectionState>,
     pub(crate) peer: IpAddr,
-    pub(crate) arrived: Instant,
-    pub(crate) request: PendingRequest,
 }
 
 /// Why the records of a partition were not appended.
@@ -82,8 +76,8 @@ struct Failures {
 }
 
 /// Submits all batches to the append pipeline, except those that belong to another lane. The returned future waits for the
-/// results. It also returns their wait for the PUT budget, unless a full batch shows that the client needs its responses at
-/// once to keep up.
+/// results. It also returns their wait for the PUT budget, unless the client's batches cannot grow, so that it needs its
+/// responses at once to keep up.
 pub(crate) async fn submit(
     server: &Arc<KafkaServer>,
     caller: &Caller,
@@ -114,8 +108,6 @@ pub(crate) async fn submit(
     for (ProduceTopic { name, topic_id, partitions: sent }, found) in request.topics.into_iter().zip(found) {
         let key = TopicKey::new(&name, topic_id);
         let topic = found.as_deref().ok();
-        let largest = sent.iter().filter_map(|sent| sent.records.as_deref()).max_by_key(|it| it.len());
-        let batching = largest.map_or(Batching::Growing, batching::of);
 
         let mut partitions = Vec::with_capacity(sent.len());
         let mut noted = Vec::with_capacity(sent.len());
@@ -137,7 +129,7 @@ pub(crate) async fn submit(
                 }
             });
         }
-        pending.push(PendingTopic { name, topic_id, found: found.ok(), batching, partitions, noted });
+        pending.push(PendingTopic { name, topic_id, found: found.ok(), partitions, noted });
     }
 
     let accept = &server.services.accept;
@@ -152,7 +144,13 @@ pub(crate) async fn submit(
             if appends.iter().any(|append| append.topic.mirror.is_some()) {
                 forwarded = Box::pin(forward::divert(server, &mut appends)).await;
             }
-            accept.submit_partitions(appends, memory, caller.account(), sender.request.sending).await
+            let sender = KafkaSender {
+                writer: &sender.connection.writer,
+                address: sender.peer,
+                client: sender.connection.client(),
+                expects_response: request.acks != 0,
+            };
+            accept.submit_partitions(appends, memory, caller.account(), sender).await
         }
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };
@@ -208,14 +206,13 @@ async fn results(
     sender: Sender,
     _in_progress: OwnedRwLockReadGuard<()>,
 ) -> (ProduceResponse, Duration) {
-    let is_behind = pending.iter().any(|topic| topic.batching == Batching::Full);
+    let can_grow = submitted.iter().flatten().any(|append| append.can_grow);
     let predecessors = &sender.connection.predecessors;
 
     let mut longest_wait = Duration::ZERO;
     let mut submitted = submitted.into_iter();
     let mut topics = Vec::with_capacity(pending.len());
-    for PendingTopic { name, topic_id, found, batching, partitions: pending, noted } in pending {
-        let mut wait = Duration::ZERO;
+    for PendingTopic { name, topic_id, found, partitions: pending, noted } in pending {
         let mut partitions = Vec::with_capacity(pending.len());
         for (partition, batch) in pending.into_iter().zip(&noted) {
             let index = match partition {
@@ -246,23 +243,16 @@ async fn results(
 
             partitions.push(match result {
                 Ok(appended) => {
-                    wait = wait.max(appended.budget_wait);
+                    longest_wait = longest_wait.max(appended.budget_wait);
                     produced(index, &appended)
                 }
                 Err(failure) => failures.describe(TopicKey::new(&name, topic_id), index, failure),
             });
         }
 
-        if let Some(topic) = &found {
-            let address = Some(sender.peer);
-            let client = sender.connection.client();
-            BudgetWait { address, client, token: None, topic, arrived: sender.arrived, wait, batching }
-                .observe(&failures.server.services.accept.context);
-        }
-        longest_wait = longest_wait.max(wait);
         topics.push(ProducedTopic { name, topic_id, partitions });
     }
-    (ProduceResponse { topics }, if is_behind { Duration::ZERO } else { longest_wait })
+    (ProduceResponse { topics }, if can_grow { longest_wait } else { Duration::ZERO })
 }
 
 /// The next request of the connection may name these batches.

@@ -40,7 +40,8 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::acknowledge::Appended;
 use super::context::{AppendContext, draining};
-use super::submission::{Content, Sending, Submission, SubmissionGroup};
+use super::submission::{Content, Submission, SubmissionGroup};
+use super::writer::{HttpCaller, PendingRequest};
 use crate::fetch::respond::ResponseLimit;
 use atomic::AtomicAppend;
 use deduplication::Deduplication;
@@ -73,6 +74,7 @@ pub struct AppendRequest {
     pub memory: Arc<OwnedSemaphorePermit>,
     /// The access token of the request, for quotas and usage.
     pub token: Option<TokenId>,
+    pub caller: HttpCaller,
 }
 
 /// The records of an append request and their destination.
@@ -112,7 +114,7 @@ impl Accept {
                 limit.map_or(Ok(()), |limit| readable::check(&content, limit)).map(|()| content)
             });
             let submitted = match routed {
-                Ok(content) => self.submit_one(content, request).await,
+                Ok(content) => self.submit_one(content, request, &topics).await,
                 Err(problem) => match request.deduplication.stored_or(&self.context.client, problem).await {
                     Err(problem) if fresh => return Err(problem),
                     result => result,
@@ -222,7 +224,12 @@ impl Accept {
         Ok(content)
     }
 
-    async fn submit_one(&self, content: Content, request: &AppendRequest) -> Result<Appended, Problem> {
+    async fn submit_one(
+        &self,
+        content: Content,
+        request: &AppendRequest,
+        topics: &TopicsByName,
+    ) -> Result<Appended, Problem> {
         // Encoded values can be larger than the memory that was reserved for their JSON.
         let _growth = match &content {
             Content::Unit(unit) if request.needs_encoding() => {
@@ -231,9 +238,29 @@ impl Accept {
             }
             Content::Unit(_) | Content::Shared(_) => None,
         };
+
+        let pending = self.begin_request(&content, request, topics.values().next().map(|topic| &**topic));
         let (reply, result) = oneshot::channel();
-        self.send(vec![request.submission(content, reply)])?;
+        self.send(vec![Submission { request: pending, ..request.submission(content, reply) }])?;
         result.await.unwrap_or_else(|_| Err(no_result()))
+    }
+
+    /// Adds a request to the window of its caller. A request for several topics counts for the first.
+    fn begin_request(
+        &self,
+        content: &Content,
+        request: &AppendRequest,
+        topic: Option<&Topic>,
+    ) -> PendingRequest {
+        let AppendRequest { caller, token, .. } = request;
+        let growth = content.growth(self.context.clock.wall());
+        let name = topic.map(|topic| &topic.name);
+        let pending = self.context.http_callers.begin_request(caller, token.as_ref(), name, growth);
+
+        if let Some(topic) = topic.filter(|_| pending.is_blocked()) {
+            self.context.log_blocked_writer(topic, &caller.user_agent, caller.address);
+        }
+        pending
     }
 
     /// Sends submissions to the pipeline as one group.
@@ -259,7 +286,7 @@ impl AppendRequest {
             memory: Arc::clone(&self.memory),
             token: self.token.clone(),
             cause: Cause::current(),
-            sending: Sending::Waits,
+            request: PendingRequest::default(),
         }
     }
 

@@ -14,51 +14,29 @@ use carnax_rpc::{Routing, UnitCommit};
 use super::acknowledge::{RecordRange, UnitAck, WaitingRequest};
 use super::key_fit::key_moduli;
 use super::subjects::Subjects;
-use super::submission::{BATCH_FOOTER_BYTES, Content, Sending, SharedRecords, Submission};
+use super::submission::{BATCH_FOOTER_BYTES, Content, SharedRecords, Submission};
 use super::topic_batch_builder::TopicBatchBuilder;
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
+use super::writer::{Feedback, Sending};
 
 const OPEN_BATCHES_MAX: usize = limits::SEGMENT_BATCHES_MAX / 2;
 /// Upper bound of the size of an object without batches.
 const EMPTY_OBJECT_BYTES: u64 = 32;
 
-/// The fill level of the open segment.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct FillLevel {
+/// What the flush policy needs to know of an open segment.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SegmentSummary {
+    /// The arrival of its first append.
+    pub(crate) opened_at: Duration,
     pub(crate) bytes: u64,
-    pub(crate) units: usize,
-    pub(crate) commit_bytes: usize,
-}
-
-/// When to close the open segment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CloseDecision {
-    Now,
-    /// After this time, unless it fills up earlier.
-    After(Duration),
-    /// Decide again at the next event; no timer is needed.
-    Wait,
-}
-
-/// Decides when to close the open segment. `wait` is the time for which it has to stay open unless it is full.
-///
-/// Without a free upload slot, a segment stays open until it is full, so that concurrent appends share one upload.
-pub(crate) fn when_to_close(
-    fill: FillLevel,
-    segment_bytes: u64,
-    wait: Duration,
-    upload_slot_free: bool,
-) -> CloseDecision {
-    let full = fill.bytes >= segment_bytes
-        || fill.units >= limits::SEGMENT_UNITS_MAX
-        || fill.commit_bytes + UNIT_COMMIT_BYTES + SLICE_COMMIT_BYTES > limits::SEGMENT_COMMIT_BYTES_MAX;
-    match upload_slot_free {
-        _ if fill.units == 0 => CloseDecision::Wait,
-        _ if full => CloseDecision::Now,
-        _ if !wait.is_zero() => CloseDecision::After(wait),
-        true => CloseDecision::Now,
-        false => CloseDecision::Wait,
-    }
+    /// Whether its part of the commit command has no room for another unit.
+    pub(crate) is_at_commit_limit: bool,
+    /// The strongest dependence of one of its writers on responses.
+    pub(crate) feedback: Feedback,
+    /// Whether all its appends were sent before earlier responses.
+    pub(crate) is_pipelined: bool,
+    /// Upper bound of the bytes for `quorum` topics from writers that wait for their responses.
+    pub(crate) awaited_bytes: u64,
 }
 
 /// The segment to which units are added.
@@ -70,17 +48,12 @@ pub(crate) struct OpenSegment {
     /// Positions of the units for shared batches, by topic, partition count and maximum batch size: the metadata with
     /// which their records were routed and validated.
     shared: BTreeMap<(TopicId, u32, usize), usize>,
-    bytes: u64,
+    summary: SegmentSummary,
     /// Complete batches, without the shared ones.
     batches: usize,
     /// Partitions of shared batches.
     shared_batches: usize,
     commit_bytes: usize,
-    /// Whether all topics with records have `append.durability=quorum`.
-    has_quorum: bool,
-    /// Upper bound of the bytes for `quorum` topics from writers that wait for their responses.
-    awaited_bytes: u64,
-    is_urgent: bool,
     subjects: Subjects,
 }
 
@@ -90,6 +63,8 @@ pub(crate) struct ClosedSegment {
     pub(crate) units: Vec<UnitContent>,
     pub(crate) acks: Vec<UnitAck>,
     pub(crate) subjects: Subjects,
+    /// Upper bound of the size of its units in the commit command.
+    pub(crate) commit_bytes: usize,
 }
 
 /// A unit to be sealed.
@@ -118,13 +93,10 @@ impl OpenSegment {
             spread,
             units: Vec::new(),
             shared: BTreeMap::new(),
-            bytes: 0,
+            summary: SegmentSummary::default(),
             batches: 0,
             shared_batches: 0,
             commit_bytes: 0,
-            has_quorum: true,
-            awaited_bytes: 0,
-            is_urgent: false,
             subjects: Subjects::default(),
         }
     }
@@ -133,16 +105,11 @@ impl OpenSegment {
         self.units.is_empty()
     }
 
-    /// Whether the metadata nodes may store it instead of the object store, if it is small.
-    pub(crate) fn has_quorum(&self) -> bool {
-        self.has_quorum && !self.is_empty()
-    }
-
     /// The size of the object; an upper bound for small segments.
-    pub(crate) fn object_bytes(&self) -> u64 {
+    fn object_bytes(&self) -> u64 {
         let headers = (self.shared_batches * BATCH_HEADER_BYTES) as u64;
         let footer = (self.batches + self.shared_batches) as u64 * BATCH_FOOTER_BYTES;
-        EMPTY_OBJECT_BYTES + self.bytes + headers + footer
+        EMPTY_OBJECT_BYTES + self.summary.bytes + headers + footer
     }
 
     /// Upper bound of the size of a small object with further submissions.
@@ -151,22 +118,12 @@ impl OpenSegment {
             + submissions.iter().map(|submission| submission.content.object_bytes_max()).sum::<u64>()
     }
 
-    /// Upper bound of the bytes for `quorum` topics from writers that wait for their responses.
-    pub(crate) fn awaited_bytes(&self) -> u64 {
-        self.awaited_bytes
-    }
-
-    /// Whether a writer may send nothing more until this segment is committed.
-    pub(crate) fn is_urgent(&self) -> bool {
-        self.is_urgent
-    }
-
     pub(crate) fn subjects(&self) -> &Subjects {
         &self.subjects
     }
 
-    pub(crate) fn fill_level(&self) -> FillLevel {
-        FillLevel { bytes: self.bytes, units: self.units.len(), commit_bytes: self.commit_bytes }
+    pub(crate) fn summary(&self) -> SegmentSummary {
+        self.summary
     }
 
     /// Whether the segment stays within its limits with these submissions. An empty segment always has room.
@@ -175,19 +132,23 @@ impl OpenSegment {
         let batches: usize = submissions.iter().map(|submission| submission.content.batches()).sum();
         self.is_empty()
             || (self.commit_bytes + added <= limits::SEGMENT_COMMIT_BYTES_MAX
-                && self.bytes < OPEN_SEGMENT_BYTES_MAX
+                && self.summary.bytes < OPEN_SEGMENT_BYTES_MAX
                 && self.batches + batches <= OPEN_BATCHES_MAX
                 && self.units.len() + submissions.len() <= limits::SEGMENT_UNITS_MAX)
     }
 
     /// Adds a submission as a separate unit or to a shared one.
     pub(crate) fn push(&mut self, submission: Submission, now: Duration) {
-        let Submission { content, reply, memory, token, cause, sending } = submission;
-        self.has_quorum &= content.has_quorum();
-        self.is_urgent |= sending == Sending::Waits;
-        if content.has_quorum() && sending != Sending::Continues {
-            self.awaited_bytes += content.object_bytes_max();
+        let Submission { content, reply, memory, token, cause, request } = submission;
+        if self.is_empty() {
+            self.summary = SegmentSummary { opened_at: now, is_pipelined: true, ..SegmentSummary::default() };
         }
+        self.summary.feedback = self.summary.feedback.max(request.feedback);
+        self.summary.is_pipelined &= request.sending != Sending::Waits;
+        if content.has_quorum() && request.sending != Sending::Continues {
+            self.summary.awaited_bytes += content.object_bytes_max();
+        }
+
         self.subjects.add(&content);
         let (position, ranges) = match content {
             Content::Unit(mut unit) => {
@@ -196,9 +157,13 @@ impl OpenSegment {
             }
             Content::Shared(records) => self.push_shared(records),
         };
-        let request =
-            WaitingRequest { reply, ranges, memory, token, cause, joined: now, budget_wait: Duration::ZERO };
-        self.units[position].ack.requests.push(request);
+        self.summary.is_at_commit_limit = self.units.len() >= limits::SEGMENT_UNITS_MAX
+            || self.commit_bytes + UNIT_COMMIT_BYTES + SLICE_COMMIT_BYTES > limits::SEGMENT_COMMIT_BYTES_MAX;
+
+        let budget_wait = Duration::ZERO;
+        let waiting =
+            WaitingRequest { reply, request, ranges, memory, token, cause, joined: now, budget_wait };
+        self.units[position].ack.requests.push(waiting);
     }
 
     /// Notes in each request how long it has waited for the PUT budget, which kept the segment open until then.
@@ -212,12 +177,12 @@ impl OpenSegment {
     pub(crate) fn close(self) -> ClosedSegment {
         let units = sort_by_sequence(self.units);
         let (units, acks) = units.into_iter().map(|unit| (unit.content, unit.ack)).unzip();
-        ClosedSegment { units, acks, subjects: self.subjects }
+        ClosedSegment { units, acks, subjects: self.subjects, commit_bytes: self.commit_bytes }
     }
 
     fn push_unit(&mut self, unit: Unit) -> (usize, Vec<RecordRange>) {
         let ranges = unit.record_ranges();
-        self.bytes += unit.bytes();
+        self.summary.bytes += unit.bytes();
         self.batches += unit.batches();
         self.commit_bytes += unit.commit_bytes();
         let Unit { parts, commit, .. } = unit;
@@ -256,7 +221,7 @@ impl OpenSegment {
         let mut ranges: BTreeMap<PartitionIndex, RecordRange> = BTreeMap::new();
         for record in records {
             let added = builder.add(&topic, &record, &mut self.spread);
-            self.bytes += added.bytes;
+            self.summary.bytes += added.bytes;
             let on = TopicPartition { topic: topic.id, partition: added.partition };
             let range =
                 ranges.entry(added.partition).or_insert(RecordRange { on, start: added.start, count: 0 });

@@ -13,6 +13,8 @@ use carnax_platform::requests::Cause;
 use carnax_rpc::{AppendedSlice, ProducerStamp, UnitOutcome, UnitSlice};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::writer::PendingRequest;
+
 /// The committed records of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Appended {
@@ -40,6 +42,7 @@ pub(crate) struct UnitAck {
 #[derive(Debug)]
 pub(crate) struct WaitingRequest {
     pub(crate) reply: oneshot::Sender<Result<Appended, Problem>>,
+    pub(crate) request: PendingRequest,
     /// The request's records in each partition, sorted by topic and partition.
     pub(crate) ranges: Vec<RecordRange>,
     /// The reserved memory, released when the request completes.
@@ -124,7 +127,10 @@ impl UnitAck {
 
 impl WaitingRequest {
     pub(crate) fn complete(self, result: Result<Appended, Problem>) {
-        let Self { reply, memory, .. } = self;
+        let Self { reply, request, memory, .. } = self;
+        // The writer's window must have room before its next request can arrive.
+        drop(request);
+
         // Sending fails if the client has disconnected.
         let _ = reply.send(result);
         drop(memory);

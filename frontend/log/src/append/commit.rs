@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::id::Incarnation;
+use carnax_core::object_key::SegmentKey;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::{Retries, no_quorum};
@@ -88,6 +89,8 @@ impl Committer {
         let end = started + self.context.settings.commit_deadline;
         let mut retries = Retries::new(2);
         let mut may_be_done = false;
+        self.cache_inline_segments(incarnations, &segments);
+
         // Only here: all attempts of a commit with an unknown outcome need the same session.
         self.session = self.context.take_unused_session().or(self.session);
         loop {
@@ -121,6 +124,19 @@ impl Committer {
                     CommitResult::NotDone(no_quorum("segment commit", &error))
                 };
                 return self.finish(result);
+            }
+        }
+    }
+
+    /// Caches the segments before their commit, because a reader can learn of them before this task does.
+    fn cache_inline_segments(&self, incarnations: &BTreeSet<Incarnation>, segments: &[SegmentCommit]) {
+        // Segments of several incarnations are never committed.
+        let Some(&incarnation) = incarnations.first() else { return };
+        for SegmentCommit { segment, content, .. } in segments {
+            if let Some(object) = content {
+                self.context
+                    .cache
+                    .insert_inline_segment(SegmentKey::appended(incarnation, *segment), object.clone());
             }
         }
     }

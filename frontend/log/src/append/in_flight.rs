@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::accumulate::UnitContent;
 use super::acknowledge::UnitAck;
 use super::context::AppendContext;
+use super::flush_policy::{Destination, INLINE_BYTES_MAX};
 use super::seal::{SealedObject, seal};
 use super::subjects::Subjects;
 use super::upload::{ReadySegment, Upload, new_key};
@@ -39,15 +40,24 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    /// The first stage of a closed segment. It is not uploaded if its object has at most `inline_bytes_max`.
+    /// The first stage of a closed segment.
     ///
     /// # Errors
     /// As [`seal`].
-    pub(super) fn of_closed(units: Vec<UnitContent>, inline_bytes_max: Option<u64>) -> Result<Self, Problem> {
-        let Some(inline_bytes_max) = inline_bytes_max else { return Ok(Self::Waiting(Upload::New(units))) };
+    pub(super) fn from_closed(units: Vec<UnitContent>, destination: Destination) -> Result<Self, Problem> {
+        if destination == Destination::ObjectStore {
+            return Ok(Self::Waiting(Upload::New(units)));
+        }
+
         let object = seal(units)?;
-        let is_small = object.payload.length() <= inline_bytes_max;
+        let is_small = object.payload.length() <= INLINE_BYTES_MAX;
         Ok(if is_small { Self::Inline(object) } else { Self::Waiting(Upload::Again(object)) })
+    }
+
+    /// The size of the object, if the commit contains it.
+    pub(super) fn inline_bytes(&self) -> usize {
+        let Self::Inline(object) = self else { return 0 };
+        usize::try_from(object.payload.length()).expect("an inline segment is small")
     }
 }
 

@@ -1,37 +1,29 @@
-//! The task that takes every unit from the open segment to its acknowledgement. This file has its state and its event loop;
-//! each module adds one job.
+//! The task that moves submissions through the stages of the append path, and returns their results.
+//!
+//! ```text
+//! submissions ─▶ HeldSubmissions ─▶ OpenSegments ─▶ SegmentQueue ─▶ outcomes, failure
+//!                producer order     flush policy    upload, commit   acknowledge
+//! ```
 //!
 //! Design: `docs/dev/design/append.md`.
 
-mod commits;
 mod failure;
-mod held;
-mod open;
 mod outcomes;
-mod savings;
-mod uploads;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_rpc::ProducerStamp;
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
-use self::commits::SessionResult;
-use self::uploads::UploadResult;
-use super::accumulate::OpenSegment;
-use super::allowance::ClaimError;
-use super::commit::Committer;
+use super::acknowledge::{not_sent, outcome_unknown};
+use super::commit::CommitResult;
 use super::context::AppendContext;
-use super::in_flight::InFlightSegment;
-use super::schedule::close::CloseSchedule;
-use super::schedule::inline_budget::{self, InlineBudget};
-use super::sequence::Sequencer;
+use super::held::HeldSubmissions;
+use super::in_flight::{InFlightSegment, Stage};
+use super::open_segments::OpenSegments;
+use super::segment_queue::{Event, SegmentQueue};
 use super::submission::{Submission, SubmissionGroup};
 
 /// Submission groups that wait for the pipeline. Their bytes are limited by the memory for appends.
@@ -44,33 +36,14 @@ pub fn submissions() -> (mpsc::Sender<SubmissionGroup>, mpsc::Receiver<Submissio
 
 struct AppendPipeline {
     context: Arc<AppendContext>,
-    submissions: mpsc::Receiver<SubmissionGroup>,
+    /// The start of the clock that the stages use.
     started: Instant,
-    /// Holds requests that arrived before their predecessors.
-    sequencer: Sequencer<Submission>,
-    /// Queries for predecessors that may have gone to other frontends. `None`: not stored in time.
-    predecessors: FuturesUnordered<BoxFuture<'static, Option<ProducerStamp>>>,
-    open: OpenSegment,
-    /// Small appends that wait for no upload. The three open segments share no subject.
-    small: OpenSegment,
-    small_closed_at: Duration,
-    /// Small appends that follow an upload in progress.
-    following: OpenSegment,
-    schedule: CloseSchedule,
-    /// The claim of the start allowance, while it is in progress. A frontend tries it once.
-    allowance: Option<BoxFuture<'static, Result<(), ClaimError>>>,
-    has_claimed_allowance: bool,
-    inline: InlineBudget,
-    next_number: u64,
-    /// In the order of closing, without the segments that are being committed.
-    in_flight: VecDeque<InFlightSegment>,
-    uploads: FuturesUnordered<BoxFuture<'static, UploadResult>>,
-    /// The start of the last segment commit.
-    commit_started: Instant,
-    /// `None` during a session call.
-    committer: Option<Committer>,
-    session_call: Option<BoxFuture<'static, (Committer, SessionResult)>>,
+    submissions: mpsc::Receiver<SubmissionGroup>,
     input_closed: bool,
+    held: HeldSubmissions,
+    open: OpenSegments,
+    next_number: u64,
+    queue: SegmentQueue,
 }
 
 /// Runs until `submissions` is closed and every request has a result.
@@ -85,86 +58,127 @@ pub fn run_pipeline(
             if pipeline.is_done() {
                 return;
             }
-            let timer = async {
-                match next_timer {
-                    Some(delay) => tokio::time::sleep(delay).await,
-                    None => std::future::pending().await,
-                }
-            };
+
+            let timer = OptionFuture::from(next_timer.map(|due| sleep_until(pipeline.started + due)));
             tokio::select! {
                 biased;
-                (committer, result) = completed(&mut pipeline.session_call) => {
-                    pipeline.session_call = None;
-                    pipeline.committer = Some(committer);
-                    pipeline.on_session_result(result);
-                }
-                Some(result) = pipeline.uploads.next() => pipeline.on_upload_result(result),
-                Some(stored) = pipeline.predecessors.next() => pipeline.on_predecessor(stored),
-                claimed = completed(&mut pipeline.allowance) => pipeline.on_allowance(claimed),
+                Some(event) = pipeline.queue.next_event() => pipeline.handle(event),
+                Some(released) = pipeline.held.next_released() => pipeline.accumulate_each(released),
                 group = pipeline.submissions.recv(), if !pipeline.input_closed => match group {
                     Some(group) => pipeline.accept_groups(group),
                     None => pipeline.input_closed = true,
                 },
-                () = timer => {}
+                Some(()) = timer => {}
             }
         }
     })
 }
 
-async fn completed<T>(call: &mut Option<BoxFuture<'static, T>>) -> T {
-    match call {
-        Some(call) => call.await,
-        None => std::future::pending().await,
-    }
-}
-
 impl AppendPipeline {
     fn new(context: Arc<AppendContext>, submissions: mpsc::Receiver<SubmissionGroup>) -> Self {
-        let committer = Committer::new(Arc::clone(&context));
-        let spread = context.entropy.next_u64();
-        let sequencer = Sequencer::new(context.settings.sequence_hold);
-        let schedule = CloseSchedule::new(&context.settings);
-        let inline_rate = context.settings.inline_bytes_per_second.unwrap_or(inline_budget::BYTES_PER_SECOND);
         Self {
-            context,
-            submissions,
             started: Instant::now(),
-            sequencer,
-            predecessors: FuturesUnordered::new(),
-            open: OpenSegment::new(spread),
-            small: OpenSegment::new(spread),
-            small_closed_at: Duration::ZERO,
-            following: OpenSegment::new(spread),
-            schedule,
-            allowance: None,
-            has_claimed_allowance: false,
-            inline: InlineBudget::new(inline_rate),
-            next_number: 0,
-            in_flight: VecDeque::new(),
-            uploads: FuturesUnordered::new(),
-            commit_started: Instant::now(),
-            committer: Some(committer),
-            session_call: None,
+            submissions,
             input_closed: false,
+            held: HeldSubmissions::new(Arc::clone(&context)),
+            open: OpenSegments::new(Arc::clone(&context)),
+            next_number: 0,
+            queue: SegmentQueue::new(Arc::clone(&context)),
+            context,
         }
     }
 
-    fn is_done(&self) -> bool {
-        let is_empty = self.open.is_empty()
-            && self.small.is_empty()
-            && self.following.is_empty()
-            && self.sequencer.is_empty()
-            && self.in_flight.is_empty();
-        self.input_closed && is_empty && self.session_call.is_none()
+    fn now(&self) -> Duration {
+        self.started.elapsed()
     }
 
-    /// Starts all steps that are possible now. Returns the time until the next timer, if any.
+    fn is_done(&self) -> bool {
+        self.input_closed && self.held.sequencer.is_empty() && self.open.is_empty() && self.queue.is_empty()
+    }
+
+    /// Starts all steps that are possible now. Returns the time of the next timer, if any.
     fn advance(&mut self) -> Option<Duration> {
-        let release_after = self.release_expired();
-        let close_small_after = self.close_small_if_due();
-        let close_after = self.close_open_if_due();
-        self.start_uploads();
-        self.start_session_call();
-        [release_after, close_small_after, close_after].into_iter().flatten().min()
+        let released = self.held.release_expired(self.now(), self.input_closed);
+        self.accumulate_each(released);
+
+        let close_at = self.open.close_due(&self.queue, self.now(), self.input_closed);
+        self.enqueue_closed();
+
+        self.queue.start_uploads();
+        self.queue.start_session_call();
+        [self.held.sequencer.next_deadline(), close_at].into_iter().flatten().min()
+    }
+
+    /// Accepts a group and further ones that are already queued.
+    fn accept_groups(&mut self, first: SubmissionGroup) {
+        self.accept_group(first);
+        for _ in 0..self.submissions.len() {
+            if self.open.is_large() {
+                return;
+            }
+            let Ok(group) = self.submissions.try_recv() else { return };
+            self.accept_group(group);
+        }
+    }
+
+    fn accept_group(&mut self, group: SubmissionGroup) {
+        // Only HTTP requests can be held for a predecessor, and they come one at a time.
+        match <[Submission; 1]>::try_from(group) {
+            Ok([submission]) => {
+                let released = self.held.arrive(submission, self.now());
+                self.accumulate_each(released);
+            }
+            Err(group) if group.is_empty() => {}
+            Err(group) => self.accumulate(group),
+        }
+    }
+
+    fn accumulate_each(&mut self, submissions: Vec<Submission>) {
+        submissions.into_iter().for_each(|submission| self.accumulate(vec![submission]));
+    }
+
+    fn accumulate(&mut self, group: SubmissionGroup) {
+        self.open.add(group, &self.queue, self.now());
+        self.enqueue_closed();
+    }
+
+    fn enqueue_closed(&mut self) {
+        while let Some((closed, destination)) = self.open.take_closed() {
+            let stage = match Stage::from_closed(closed.units, destination) {
+                Ok(stage) => stage,
+                Err(problem) => {
+                    self.fail_units(closed.acks, &problem);
+                    continue;
+                }
+            };
+
+            self.queue.segments.push_back(InFlightSegment {
+                number: self.next_number,
+                acks: closed.acks,
+                subjects: closed.subjects,
+                commit_bytes: closed.commit_bytes + stage.inline_bytes(),
+                stage,
+                uploads: 0,
+                closed_at: Instant::now(),
+            });
+            self.next_number += 1;
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Progressed => {}
+            Event::UploadFailed(position, problem) => self.fail_upload(position, &problem),
+            Event::SessionFailed(problem) => self.fail_all(&problem),
+            Event::Committed(segments, CommitResult::Decided(outcomes)) => self.decided(segments, outcomes),
+            Event::Committed(segments, CommitResult::NotDone(problem)) => {
+                segments.into_iter().for_each(|segment| self.fail(segment, &problem));
+                self.fail_all(&problem);
+            }
+            Event::Committed(segments, CommitResult::Unknown) => {
+                segments.into_iter().for_each(|segment| self.fail(segment, &outcome_unknown()));
+                self.fail_all(&not_sent("has an unknown outcome"));
+            }
+        }
     }
 }

@@ -50,13 +50,6 @@ impl Subjects {
         self.groups.extend(other.groups.iter().cloned());
     }
 
-    /// The topics, each once. The time does not depend on their numbers of partitions.
-    pub(crate) fn topics(&self) -> impl Iterator<Item = TopicId> {
-        let last = self.partitions.last();
-        std::iter::successors(last, |(topic, _)| self.partitions.range(..(*topic, None)).next_back())
-            .map(|(topic, _)| *topic)
-    }
-
     /// The time depends on the size of `self`.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let is_shared = |&(topic, partition): &(TopicId, Option<PartitionIndex>)| {

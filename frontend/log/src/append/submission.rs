@@ -7,6 +7,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_core::record::BATCH_HEADER_BYTES;
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_platform::requests::Cause;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -14,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::acknowledge::Appended;
 use super::topic_batch_builder::RoutedRecord;
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
+use super::writer::{Batching, Growth, PendingRequest};
 
 /// Upper bound of the bytes that a batch adds to the footer of an object.
 pub(super) const BATCH_FOOTER_BYTES: u64 = 61;
@@ -28,18 +30,7 @@ pub struct Submission {
     pub memory: Arc<OwnedSemaphorePermit>,
     pub token: Option<TokenId>,
     pub cause: Cause,
-    pub(crate) sending: Sending,
-}
-
-/// Whether slow responses would lower the throughput of a writer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sending {
-    /// It may wait for this response before it sends more.
-    Waits,
-    /// It has sent this before its earlier responses, but may have only a few requests in flight, and then waits.
-    Overlaps,
-    /// It has shown that it keeps sending.
-    Continues,
+    pub(crate) request: PendingRequest,
 }
 
 /// Submissions in order, which share a segment if they fit into one.
@@ -61,6 +52,17 @@ impl Content {
             Self::Unit(unit) => unit.batches(),
             Self::Shared(_) => 0,
         }
+    }
+
+    /// Whether the batches that an HTTP client has built could have grown. Records that arrived as JSON have none.
+    pub(super) fn growth(&self, now: Timestamp) -> Growth {
+        let mut batching = Batching::new(now);
+        if let Self::Unit(unit) = self {
+            let parts = unit.parts.iter().filter(|part| !part.encoded_by_frontend);
+            parts.flat_map(|part| &part.batches).for_each(|batch| batching.add(batch, batch.bytes().len()));
+        }
+        // The default size is that of Kafka's clients.
+        batching.growth(false)
     }
 
     /// Whether all topics with records have `append.durability=quorum`.

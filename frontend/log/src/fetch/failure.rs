@@ -10,11 +10,14 @@ use carnax_platform::log_repeated;
 
 use crate::read_cache::ReadError;
 
+/// Maximum number of different missing objects for which a partition is planned again.
+pub(super) const MISSING_OBJECTS_MAX: usize = 4;
+
 #[derive(Debug)]
 pub(super) enum ReadFailure {
-    /// The object does not exist or is shorter than expected.
+    /// The object or inline slice does not exist, or the object is shorter than expected.
     Missing(ReadError),
-    /// The object store failed.
+    /// The object store or the metadata nodes failed.
     Store(ReadError),
     /// Batches are damaged.
     Damaged { on: TopicPartition, from: Offset, to: Offset, reason: String },
@@ -25,9 +28,14 @@ pub(super) enum ReadFailure {
 impl ReadFailure {
     pub(super) fn into_problem(self) -> Problem {
         match self {
+            // Inline slices have no grace time, so a reader can fall behind several trims or flushes in a row.
+            Self::Missing(error @ ReadError::InlineSliceGone { .. }) => {
+                Problem::new(ErrorCode::Unavailable, format!("records moved while they were read: {error}"))
+            }
             Self::Missing(error) => {
                 Problem::new(ErrorCode::DamagedBatch, format!("object with these records missing: {error}"))
             }
+            Self::Store(ReadError::Metadata(problem)) => problem,
             Self::Store(error) => {
                 let is_refused = matches!(&error, ReadError::Store(error) if !error.is_transient());
                 if is_refused {
@@ -51,11 +59,34 @@ impl ReadFailure {
 impl From<ReadError> for ReadFailure {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::Store(ObjectStoreError::NotFound { .. } | ObjectStoreError::ShortRead { .. }) => {
-                Self::Missing(error)
-            }
-            ReadError::Store(_) | ReadError::Timeout(_) => Self::Store(error),
+            ReadError::Store(ObjectStoreError::NotFound { .. } | ObjectStoreError::ShortRead { .. })
+            | ReadError::InlineSliceGone { .. } => Self::Missing(error),
+            ReadError::Store(_) | ReadError::Timeout(_) | ReadError::Metadata(_) => Self::Store(error),
         }
+    }
+}
+
+/// The objects and inline slices that one reader has not found.
+///
+/// A slice can be merged, flushed or deleted after its plan was made, and a new plan then names another one. This can happen
+/// to a slow reader several times. If the same object is missing again, it is lost.
+#[derive(Debug, Default)]
+pub(super) struct MissingSlices(Vec<String>);
+
+impl MissingSlices {
+    /// Notes an error, and returns whether a new plan can avoid it.
+    pub(super) fn needs_new_plan(&mut self, error: &ReadError) -> bool {
+        if self.0.len() == MISSING_OBJECTS_MAX || self.contains(error) {
+            return false;
+        }
+
+        tracing::debug!(%error, "planned object not found, planning again");
+        self.0.push(error.to_string());
+        true
+    }
+
+    pub(super) fn contains(&self, error: &ReadError) -> bool {
+        self.0.contains(&error.to_string())
     }
 }
 

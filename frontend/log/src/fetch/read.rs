@@ -9,14 +9,13 @@ mod window;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use carnax_core::id::TopicPartition;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::record::BatchError;
 use carnax_core::segment::{Footer, LocatedBatch, SegmentError};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TimestampType;
-use carnax_rpc::{FetchPlan, PlannedSlice};
+use carnax_rpc::{FetchPlan, InlineSlice, PlannedSlice, SliceRef};
 use futures::StreamExt;
 
 use super::batch::StoredBatch;
@@ -29,8 +28,6 @@ use crate::read_cache::{BLOCK_BYTES, Buffers, CachedObject, ReadCache, ReadError
 const CONCURRENT_SLICES: usize = 4;
 /// Slices up to this size are read as a whole.
 const SMALL_SLICE_BYTES: u64 = BLOCK_BYTES;
-/// Maximum number of different missing objects for which a partition is planned again.
-pub(super) const MISSING_OBJECTS_MAX: usize = 4;
 
 /// The batches read from a slice or a plan.
 #[derive(Debug)]
@@ -53,16 +50,21 @@ impl SliceRead {
     }
 }
 
-/// A slice of a plan, with its bytes if they are in the plan instead of the object store.
+/// A slice of a plan, which is inline or in the object store.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SliceSource<'a> {
     pub(super) slice: &'a PlannedSlice,
-    inline: Option<&'a Bytes>,
+    inline: Option<&'a InlineSlice>,
 }
 
 impl<'a> SliceSource<'a> {
-    pub(super) fn of(plan: &'a FetchPlan, slice: &'a PlannedSlice) -> Self {
-        Self { slice, inline: plan.inline_bytes(slice) }
+    pub(super) fn new(plan: &'a FetchPlan, slice: &'a PlannedSlice) -> Self {
+        Self { slice, inline: plan.inline_slice(slice) }
+    }
+
+    /// What to request from the metadata nodes unless it is cached; nothing if the bytes are attached or in the object store.
+    pub(super) fn inline_request(self, on: TopicPartition) -> Option<SliceRef> {
+        self.inline.filter(|inline| inline.bytes.is_none()).map(|_| SliceRef::new(on, self.slice))
     }
 }
 
@@ -116,12 +118,17 @@ impl Fetch {
         let mut records = 0;
         let start = plan.start;
         let max_bytes = request.max_bytes;
-        let mut reads = futures::stream::iter(slices_to_read(plan, max_bytes, reader).to_vec())
-            .map(|slice| async move {
-                let source = SliceSource::of(plan, &slice);
+        let read_each = |slices: Vec<PlannedSlice>| {
+            let reads = futures::stream::iter(slices).map(move |slice| async move {
+                let source = SliceSource::new(plan, &slice);
                 (slice, self.read_slice(source, on, start, max_bytes, None, reader).await)
-            })
-            .buffered(CONCURRENT_SLICES);
+            });
+            reads.buffered(CONCURRENT_SLICES)
+        };
+        // The further slices are read only if the first ones have fewer records than offsets.
+        let (first, further) =
+            split_at_records(slices_to_read(plan, max_bytes, reader), start, request.max_records);
+        let mut reads = read_each(first.to_vec()).chain(read_each(further.to_vec()));
 
         while let Some((slice, read)) = reads.next().await {
             let read = match read {
@@ -154,6 +161,9 @@ impl Fetch {
             if read.next_offset < slice.end_offset {
                 return Ok(all);
             }
+            if records >= u64::from(request.max_records) && !all.batches.is_empty() {
+                return Ok(all);
+            }
         }
         Ok(all)
     }
@@ -174,8 +184,8 @@ impl Fetch {
     ) -> Result<SliceRead, ReadFailure> {
         // A lookup continues until it finds the time, so that it needs all batches.
         let split_max = if time.is_some() { u64::MAX } else { max_bytes };
-        if let Some(bytes) = inline {
-            let read = split(&Buffers::from_iter([bytes.clone()]), slice, from, split_max);
+        if let Some(inline) = inline {
+            let read = split(&self.read_inline(on, slice, inline).await?, slice, from, split_max);
             return Ok(read.unwrap_or_else(|| all_damaged(slice, on, from, "invalid batch")));
         }
 
@@ -212,6 +222,16 @@ impl Fetch {
             self.cache.finish_blocks(slice, range);
         }
         Ok(extract(&bytes, start, &located, on))
+    }
+
+    /// Reads all bytes of an inline slice.
+    pub(super) async fn read_inline(
+        &self,
+        on: TopicPartition,
+        slice: &PlannedSlice,
+        inline: &InlineSlice,
+    ) -> Result<Buffers, ReadError> {
+        self.cache.read_inline(&self.client, SliceRef::new(on, slice), inline.bytes.as_ref()).await
     }
 
     /// Reads bytes of the object of a slice.
@@ -288,6 +308,16 @@ fn slices_to_read(plan: &FetchPlan, max_bytes: u64, reader: Reader) -> &[Planned
         bytes <= max_bytes
     });
     &needed[..needed.len().min(fitting.count().max(1))]
+}
+
+/// Splits slices after the first one that ends `records` offsets or more after `start`.
+fn split_at_records(
+    slices: &[PlannedSlice],
+    start: Offset,
+    records: u32,
+) -> (&[PlannedSlice], &[PlannedSlice]) {
+    let before = slices.partition_point(|slice| slice.end_offset.since(start) < u64::from(records));
+    slices.split_at(slices.len().min(before + 1))
 }
 
 /// Whether a read of `max_bytes` from an offset on takes all bytes of a slice, without the footer of its object.

@@ -16,7 +16,7 @@ use carnax_rpc::{FetchFrom, FetchPlan, PlannedSlice};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 
-use super::failure::ReadFailure;
+use super::failure::{MissingSlices, ReadFailure};
 use super::read::{SliceSource, append_time, damaged_records, may_reach};
 use super::read_ahead::Reader;
 use super::target::Target;
@@ -87,18 +87,22 @@ impl Fetch {
                 return self.lookup(&mut request, &mut topic, time).await;
             }
             request.max_bytes = 1;
-            let plan = self.plan(&request, &mut topic).await?;
-            let reader = Reader::random(ReaderKind::of(&plan, u64::MAX));
-            for slice in &plan.slices {
+
+            let mut missing = MissingSlices::default();
+            loop {
+                let plan = self.plan(&request, &mut topic).await?;
                 let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
-                let found = self
-                    .first_record(SliceSource::of(&plan, slice), on, plan.start, Timestamp::MIN, reader)
-                    .await;
-                if let Some((_, timestamp)) = found.map_err(ReadFailure::into_problem)? {
-                    return Ok(Position { offset: plan.start, timestamp: Some(timestamp) });
+                match self.search(&plan, on, Timestamp::MIN, false).await {
+                    Ok(found) => {
+                        return Ok(Position {
+                            offset: plan.start,
+                            timestamp: found.and_then(|found| found.timestamp),
+                        });
+                    }
+                    Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => {}
+                    Err(failure) => return Err(failure.into_problem()),
                 }
             }
-            Ok(Position { offset: plan.start, timestamp: None })
         })
     }
 
@@ -129,7 +133,7 @@ impl Fetch {
         topic: &mut Arc<Topic>,
         time: Timestamp,
     ) -> Result<Position, Problem> {
-        let mut planned_again = false;
+        let mut missing = MissingSlices::default();
         let mut lookup = FetchRequest { from: FetchFrom::Timestamp(time), max_bytes: 1, ..request.clone() };
         for _ in 0..LOOKUP_PLANS_MAX {
             let plan = self.plan(&lookup, topic).await?;
@@ -139,10 +143,7 @@ impl Fetch {
             match self.search(&plan, on, time, request.key.is_some()).await {
                 Ok(Some(position)) => return Ok(position),
                 Ok(None) => {}
-                Err(ReadFailure::Missing(_)) if !planned_again => {
-                    planned_again = true;
-                    continue;
-                }
+                Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => continue,
                 Err(failure) => return Err(failure.into_problem()),
             }
             let Some(end) = plan.slices.last().map(|slice| slice.end_offset) else {
@@ -174,7 +175,7 @@ impl Fetch {
                 continue;
             }
             if let Some((offset, timestamp)) =
-                self.first_record(SliceSource::of(plan, slice), on, plan.start, time, reader).await?
+                self.first_record(SliceSource::new(plan, slice), on, plan.start, time, reader).await?
             {
                 return Ok(Some(Position { offset, timestamp: Some(timestamp) }));
             }

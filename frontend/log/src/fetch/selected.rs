@@ -36,9 +36,9 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::time::Instant;
 
-use super::failure::{ReadFailure, lost_object};
+use super::failure::{MISSING_OBJECTS_MAX, ReadFailure, lost_object};
 use super::memory::MemoryPermit;
-use super::read::{MISSING_OBJECTS_MAX, SliceRead, damaged_records};
+use super::read::{SliceRead, damaged_records};
 use super::target::Target;
 use super::{Fetch, FetchRequest, Fetched, FetchedBatch};
 use cut::{Copying, cut};
@@ -151,7 +151,7 @@ impl Fetch {
         loop {
             self.complete_plans(&mut partitions).await?;
             let (reading, memory) = self.read_planned(&partitions, limits, started + limits.time).await?;
-            // An object can be merged after its plan was made. It is lost only if a new plan names it again.
+            // A slice can be merged or flushed after its plan was made. It is lost only if a new plan names it again.
             if reading.missing.is_subset(&missing) || attempts == MISSING_OBJECTS_MAX {
                 self.metrics.fetch_seconds.observe(started.elapsed().as_secs_f64());
                 return Ok((reading.results, memory));
@@ -184,6 +184,9 @@ impl Fetch {
             bytes_left: with_excess(max_bytes),
             kept_left: memory.kept_max,
         };
+
+        let inline = Vec::from_iter(pieces.iter().filter_map(|piece| piece.inline_request(partitions)));
+        let _inline_calls = self.cache.prepare_inline_reads(&self.client, &inline);
 
         let stopped: Vec<AtomicBool> = partitions.iter().map(|_| AtomicBool::new(false)).collect();
         let mut reads = Vec::with_capacity(pieces.len());

@@ -14,6 +14,9 @@ use super::{FetchRequest, Fetched, Visibility};
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) request: FetchRequest,
+    /// Whether the client has asked for whichever records exist, such as the earliest ones. The first plan replaces that
+    /// position with an offset.
+    pub(super) accepts_trims: bool,
     pub(super) topic: Arc<Topic>,
     /// The last plan, or the error of a metadata node.
     pub(super) answer: Option<Result<FetchPlan, Problem>>,
@@ -30,6 +33,7 @@ impl Target {
     pub(super) fn new(request: FetchRequest, topic: Arc<Topic>) -> Self {
         let is_selective = request.key.is_some();
         Self {
+            accepts_trims: matches!(request.from, FetchFrom::Earliest | FetchFrom::Last(_)),
             request,
             topic,
             answer: None,

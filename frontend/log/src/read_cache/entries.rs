@@ -14,7 +14,7 @@ use super::ReaderKind;
 use super::buffers::Buffers;
 
 /// What an entry for a range needs besides its bytes, which can be few.
-const RANGE_OVERHEAD_BYTES: u64 = 512;
+pub(super) const RANGE_OVERHEAD_BYTES: u64 = 512;
 /// How long an entry that a reader probably needs is protected from eviction.
 pub(super) const PROTECTION_TIME: Duration = Duration::from_secs(5);
 /// Replays leave this fraction of the cache to the other readers.

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::ByteRange;
-use futures::future::{Shared, WeakShared};
+use futures::future::{BoxFuture, Shared, WeakShared};
 
 use super::buffers::Buffers;
 use super::entries::{CacheKey, Entries, Piece, Purpose};
-use super::{BLOCK_BYTES, CachedObject, GET_BLOCKS_MAX, ReadFuture, ReaderKind};
+use super::{BLOCK_BYTES, CachedObject, GET_BLOCKS_MAX, ReadError, ReadFuture, ReaderKind};
 
 #[derive(Default)]
 pub(super) struct State {
@@ -23,6 +25,8 @@ pub(super) struct State {
     gets: u64,
     /// Ranges that are being read.
     pub(super) exact_gets: BTreeMap<CacheKey, WeakShared<ReadFuture>>,
+    /// Inline slices that are being read.
+    pub(super) inline_reads: BTreeMap<CacheKey, PendingSlice>,
 }
 
 struct ReadingBlock {
@@ -45,6 +49,16 @@ pub(super) struct PlannedGet {
     pub(super) blocks: Range<u64>,
     /// The blocks that were requested; the others are read ahead.
     pub(super) requested: Range<u64>,
+}
+
+/// Returns the bytes of each slice of a call; none for a slice that is gone.
+pub(super) type CallFuture = BoxFuture<'static, Result<Arc<[Option<Bytes>]>, ReadError>>;
+
+/// The call that reads a slice.
+pub(super) struct PendingSlice {
+    pub(super) call: WeakShared<CallFuture>,
+    /// The position of the slice in the call.
+    pub(super) index: usize,
 }
 
 impl std::fmt::Debug for State {

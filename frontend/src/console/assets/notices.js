@@ -1,4 +1,4 @@
-// The health of the cluster, and notices for the operator, such as writers that the PUT budget slows down.
+// The health of the cluster, and notices for the operator, such as a transaction that stays open.
 
 import { get, path, token } from "./api.js";
 import { h, pageHref } from "./dom.js";

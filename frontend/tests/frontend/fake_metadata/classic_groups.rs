@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use carnax_core::problem::Problem;
-use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, ClassicJoinStatus};
+use carnax_metadata_state::{Command, State};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
     ClassicHeartbeat, ClassicJoin, ClassicPhase, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup,
@@ -14,12 +14,12 @@ use carnax_rpc::{
 use super::{Inner, handler, query};
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
-    router.unary(handler(inner, join)).unary(handler(inner, sync)).unary(query(
-        inner,
-        |state, request: &HeartbeatClassicGroup| {
-            answer::classic_heartbeat(state, request).map(|_| ClassicHeartbeat {})
-        },
-    ))
+    router.unary(handler(inner, join)).unary(handler(inner, sync)).unary(query(inner, heartbeat))
+}
+
+pub(super) fn heartbeat(state: &State, request: &HeartbeatClassicGroup) -> Result<ClassicHeartbeat, Problem> {
+    let timeout = answer::classic_heartbeat(state, request)?;
+    Ok(ClassicHeartbeat { session_timeout_millis: timeout.as_millis().try_into().unwrap() })
 }
 
 fn join(inner: &Inner, request: &JoinClassicGroup) -> Result<ClassicJoin, Problem> {

@@ -19,7 +19,6 @@ pub(super) struct Frontends {
     is_enabled: AtomicBool,
     live: Mutex<BTreeMap<u64, LiveFrontend>>,
     working: Mutex<BTreeSet<u64>>,
-    notices: Mutex<BTreeSet<String>>,
     ranks: Mutex<Option<u32>>,
     last_load: AtomicU64,
     /// By feature, once a test has asked for them.
@@ -54,7 +53,8 @@ impl Inner {
             Some(health) => Some(self.report_health(report, health.works)?),
             None => None,
         };
-        Ok(FrontendReported { others_work, brokers, ..FrontendReported::default() })
+        let feature_level = self.changed_status().feature_level;
+        Ok(FrontendReported { others_work, brokers, feature_level, ..FrontendReported::default() })
     }
 
     /// Returns whether another frontend works.
@@ -101,12 +101,7 @@ impl Frontends {
 }
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
-    router.unary(handler(inner, Inner::report_frontend)).unary(handler(
-        inner,
-        |inner: &Inner, request: &ExchangeNotices| {
-            let mut notices = inner.frontends.notices.lock().unwrap();
-            notices.extend(request.notices.iter().cloned());
-            Ok(FrontendNotices { notices: notices.iter().cloned().collect() })
-        },
-    ))
+    router
+        .unary(handler(inner, Inner::report_frontend))
+        .unary(handler(inner, |_: &Inner, _: &ExchangeNotices| Ok(FrontendNotices { notices: Vec::new() })))
 }

@@ -9,9 +9,9 @@ use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
     ChangeMessages, ClaimMessages, CombinedCalls, DeadLettersTaken, DeclareQueue, DeleteQueue, DeletedQueue,
-    DescribeQueue, ForcePutQueue, JoinQueue, LeaveQueue, MessagesReceived, MessagesSettled, PauseQueue,
-    PurgeQueue, PutQueue, QueueDescription, ReceiveMessages, RedriveMessages, RefillSchedule, RepeatedSlices,
-    ResetQueue, SettleMessages, TakeDeadLetters, WorkerCall, WorkerReply,
+    DescribeQueue, FetchPlan, ForcePutQueue, JoinQueue, LeaveQueue, MessagesReceived, MessagesSettled,
+    PauseQueue, PurgeQueue, PutQueue, QueueDescription, ReceiveMessages, RedriveMessages, RefillSchedule,
+    RepeatedSlices, ResetQueue, SettleMessages, TakeDeadLetters, WorkerCall, WorkerReply,
 };
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{RwLock, RwLockWriteGuard};
@@ -168,7 +168,10 @@ async fn receive(inner: &Inner, request: &ReceiveMessages) -> Result<MessagesRec
     };
     let log = inner.log();
     inner.receives.fetch_add(1, Ordering::SeqCst);
-    Ok(answer::received(&log.state, request, settled, log.time))
+    let received = answer::received(&log.state, request, settled, log.time);
+    let plans = received.leased.iter().flat_map(|leased| &leased.messages.plan);
+    inner.inline.count_attached(plans.map(FetchPlan::attached_bytes).sum());
+    Ok(received)
 }
 
 async fn settled_by(inner: &Inner, command: Command) -> Result<MessagesSettled, Problem> {

@@ -52,9 +52,13 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
 impl Inner {
     fn describe_cluster(&self, _: &DescribeCluster) -> Result<ClusterStatus, Problem> {
         self.status.queries.fetch_add(1, Ordering::SeqCst);
+        Ok(self.changed_status())
+    }
+
+    pub(super) fn changed_status(&self) -> ClusterStatus {
         let mut status = self.status();
         self.status.change.lock().unwrap()(&mut status);
-        Ok(status)
+        status
     }
 
     fn status(&self) -> ClusterStatus {

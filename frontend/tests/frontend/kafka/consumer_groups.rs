@@ -2,6 +2,7 @@
 
 mod classic;
 mod descriptions;
+mod idle;
 mod offsets;
 mod sizes;
 

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::record::Compression;
-use carnax_object_store::{Fault, Verb};
+use carnax_metadata_state::FeatureLevel;
+use carnax_object_store::{Fault, FaultStore, MemoryStore, Verb};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use serde_json::json;
 
 use super::client::{KafkaClient, produce};
 use super::fetches::{batches, fetch_partitions};
 use super::on_any_port;
+use crate::frontend::fake_metadata::FakeMetadata;
 use crate::frontend::fetching::reading::append;
 use crate::frontend::support::{Frontend, batch, start_on_cluster, start_with, wait_until};
 
@@ -156,8 +158,10 @@ async fn a_remembered_partition_does_not_hide_that_its_topic_was_recreated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_beyond_the_inline_bytes_of_a_query_are_read_by_the_next_fetch() {
-    let frontend = start_with(on_any_port).await;
+async fn at_level_16_partitions_beyond_the_inline_bytes_of_a_query_are_read_by_the_next_fetch() {
+    let metadata = FakeMetadata::start_at_level(FeatureLevel(16)).await;
+    let frontend =
+        start_on_cluster(metadata, Arc::new(FaultStore::new(MemoryStore::new())), on_any_port).await;
     frontend.metadata.allow_inline();
     let rate = json!({ "settings": { "inline.bytes.per.second": 32 << 20 } });
     frontend.call("PATCH", "/v1/cluster/settings", &[], rate.to_string()).await.ok();

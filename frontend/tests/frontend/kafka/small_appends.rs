@@ -12,10 +12,10 @@ use tokio::time::sleep;
 
 use super::client::{KafkaClient, produce};
 use super::on_any_port;
-use crate::frontend::support::{DEADLINE, Frontend, batch, in_time, start_with};
+use crate::frontend::support::{DEADLINE, Frontend, batch, start_with};
 
 const BATCH_BYTES: usize = 16_000;
-/// About 8 MB, of which the default budget saves a quarter.
+/// About 8 MB, which is far more than the default inline budget holds.
 const BATCHES: usize = 500;
 
 async fn start(change: impl FnOnce(&mut Settings)) -> Frontend {
@@ -102,27 +102,15 @@ async fn appends_beyond_the_limit_of_the_nodes_are_uploaded_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_appends_of_a_writer_that_waits_are_uploaded_without_a_budget() {
-    let frontend = start(|settings| settings.append.puts_per_second = Some(0.01)).await;
-    assert_eq!(write(&frontend, 60, 140_000, 1).await, 60);
+async fn large_appends_of_a_writer_that_waits_do_not_wait_for_the_shared_budget() {
+    let frontend = start(|settings| settings.object_store = "s3://bucket".parse().unwrap()).await;
+
+    // With these pauses, the writer is not blocked, and exceeds the shared rate.
+    for _ in 0..60 {
+        let large = "x".repeat(140_000);
+        frontend.append("q", &large).await.unwrap();
+        sleep(Duration::from_millis(120)).await;
+    }
+    assert_eq!(frontend.metric("blocked_uploads_total").await, 60);
     assert_eq!(frontend.metric("put_budget_wait_seconds_sum").await, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn large_appends_do_not_wait_for_the_budget_of_other_topics() {
-    let frontend = start(|settings| settings.append.puts_per_second = Some(0.001)).await;
-    frontend.create_topic("b", 1).await;
-
-    // The budget does not pay for this append within the deadline, so it is in the open segment of a large one.
-    let waits = async { frontend.append("b", "x").await.unwrap() };
-    let large = async {
-        loop {
-            frontend.append("q", &"x".repeat(140_000)).await.unwrap();
-            sleep(DEADLINE / 1_000).await;
-        }
-    };
-    let finished = async {
-        tokio::select! { _ = waits => (), () = large => () }
-    };
-    in_time("the small append ends", finished).await;
 }

@@ -34,12 +34,15 @@ pub(super) fn stream_entries(
     read: impl Fn(Range<u64>) -> io::Result<Vec<RaftEntry>> + Send,
 ) -> impl Stream<Item = io::Result<RaftEntry>> + Send {
     let batches = stream::unfold(Some(start), move |next| {
-        let start = next.filter(|start| *start < end);
-        let batch = start.map(|start| read(start..end));
+        let batch = next.filter(|next| *next < end).map(|next| read(next..end));
         async move {
-            // Applying a long log again must not block the thread for other tasks.
-            tokio::task::yield_now().await;
-            match batch? {
+            let batch = batch?;
+            // Applying a long log again must not block the thread for other tasks. Most ranges are a single batch, for which a
+            // yield would only add a turn of the scheduler.
+            if next != Some(start) {
+                tokio::task::yield_now().await;
+            }
+            match batch {
                 Ok(entries) => {
                     let next = entries.last()?.index() + 1;
                     let entries: Vec<_> = entries.into_iter().map(Ok).collect();

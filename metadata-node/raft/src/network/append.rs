@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::commit_notices;
+use super::commit_notices::{self, NoticeDemand};
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::Append;
@@ -67,6 +67,7 @@ pub(super) struct Follower {
     pub(super) target: NodeId,
     pub(super) envelopes: Envelopes,
     pub(super) purge_floor: PurgeFloor,
+    pub(super) notice_demand: NoticeDemand,
 }
 
 /// A request without a reply.
@@ -81,14 +82,17 @@ struct Sent {
 pub(super) async fn stream(
     channel: &Channel,
     follower: Follower,
-    mut requests: impl Stream<Item = Request> + Send + Unpin + 'static,
+    requests: impl Stream<Item = Request> + Send + Unpin + 'static,
     open_timeout: Duration,
     idle_max: Duration,
 ) -> Result<BoxStream<'static, Reply>, RPCError<Types>> {
+    let Follower { target, envelopes, purge_floor, notice_demand } = follower;
+    let needs_notices = watch::Sender::new(true);
+    let mut requests = Box::pin(commit_notices::filter(requests, &notice_demand, needs_notices.subscribe()));
+
     let Some(first) = requests.next().await else { return Ok(stream::empty().boxed()) };
-    let Follower { target, envelopes, purge_floor } = follower;
     let needed = first_entry(&first);
-    let requests = stream::iter([first]).chain(Box::pin(commit_notices::combine(requests)));
+    let requests = stream::iter([first]).chain(requests);
     let (sender, receiver) = mpsc::channel(PIPELINE_MAX);
     let replies = tokio::select! {
         biased;
@@ -106,6 +110,7 @@ pub(super) async fn stream(
         waiting: VecDeque::new(),
         idle_max,
         purge_floor,
+        needs_notices,
     };
     Ok(stream::unfold(Some(pipeline), |pipeline| async move {
         let mut pipeline = pipeline?;
@@ -127,6 +132,8 @@ struct Pipeline<S> {
     waiting: VecDeque<Sent>,
     idle_max: Duration,
     purge_floor: PurgeFloor,
+    /// Whether the follower needs every commit notice, according to its last reply.
+    needs_notices: watch::Sender<bool>,
 }
 
 impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
@@ -171,10 +178,12 @@ impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
         reply: Option<Result<Envelope<AppendReply>, carnax_platform::rpc::CallError>>,
     ) -> Reply {
         let Some(reply) = reply else { return Err(broken("the follower closed the stream".to_owned())) };
-        let (_, result) = self
-            .envelopes
-            .open(reply.map_err(|error| rpc_error(&error))?)
-            .map_err(|problem| rpc_error(&problem.into()))?;
+        let reply = reply.map_err(|error| rpc_error(&error))?;
+        let needs_notices = !reply.declines_notices;
+        let (_, result) = self.envelopes.open(reply).map_err(|problem| rpc_error(&problem.into()))?;
+
+        self.needs_notices
+            .send_if_modified(|before| std::mem::replace(before, needs_notices) != needs_notices);
         self.waiting.pop_front().ok_or_else(|| broken("a reply without a request".to_owned()))?;
         Ok(result.into())
     }
@@ -202,7 +211,12 @@ mod tests {
     fn follower() -> Follower {
         let settings = RaftSettings::new(ClusterId::from_parts(Timestamp::EPOCH, 1), NodeId(1));
         let envelopes = Envelopes::new(&settings, Arc::new(SystemClock::new()));
-        Follower { target: NodeId(2), envelopes, purge_floor: PurgeFloor::default() }
+        Follower {
+            target: NodeId(2),
+            envelopes,
+            purge_floor: PurgeFloor::default(),
+            notice_demand: NoticeDemand::default(),
+        }
     }
 
     fn request() -> Request {

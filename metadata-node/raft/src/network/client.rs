@@ -23,6 +23,7 @@ use openraft::{OptionalSend, RaftNetworkFactory};
 use tokio::sync::Notify;
 
 use super::append::{Follower, PurgeFloor};
+use super::commit_notices::NoticeDemand;
 use super::detector::Detector;
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
@@ -64,6 +65,7 @@ pub(crate) struct Connections {
     failures: Arc<Mutex<BTreeMap<NodeId, String>>>,
     /// Entries below this index are sent as a snapshot.
     pub(crate) purge_floor: PurgeFloor,
+    pub(crate) notice_demand: NoticeDemand,
     /// Notified when a follower has found the snapshot of this node damaged.
     pub(crate) snapshot_refused: Arc<Notify>,
     /// Notified when a stream of appends to this node has ended.
@@ -90,6 +92,7 @@ impl Connections {
             incoming_snapshots: Waits::default(),
             settings,
             purge_floor: PurgeFloor::default(),
+            notice_demand: NoticeDemand::default(),
             snapshot_refused: Arc::default(),
             appends_ended: Arc::default(),
         }
@@ -257,9 +260,18 @@ impl RaftNetworkV2<Types> for PeerClient {
         }
         Box::pin(async move {
             let channel = self.channel(Kind::Append)?;
-            let Connections { envelopes, purge_floor, settings, stall, .. } = self.connections.clone();
-            let input = input.inspect(move |request| stall.record_sent(&request.entries));
-            let follower = Follower { target: self.target, envelopes, purge_floor };
+            let Connections { envelopes, purge_floor, settings, stall, notice_demand, .. } =
+                self.connections.clone();
+            let follower = Follower {
+                target: self.target,
+                envelopes,
+                purge_floor,
+                notice_demand: notice_demand.clone(),
+            };
+            let input = input.inspect(move |request| {
+                stall.record_sent(&request.entries);
+                notice_demand.record_sent(&request.entries);
+            });
             append::stream(&channel, follower, input, settings.election_max, settings.write_timeout()).await
         })
     }

@@ -47,6 +47,9 @@ pub(super) struct Envelope<T> {
     /// The last entry that the process of the sender has skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     skipped: Option<LogIndex>,
+    /// In a reply to an append: whether the sender can do without [commit notices](super::commit_notices).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) declines_notices: bool,
     body: T,
 }
 
@@ -133,6 +136,7 @@ impl Envelopes {
             is_stalled: self.is_stalled.load(Ordering::Relaxed),
             is_checked: self.is_checked.load(Ordering::Relaxed),
             skipped: self.skips.last_skipped(),
+            declines_notices: false,
             body,
         }
     }

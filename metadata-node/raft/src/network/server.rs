@@ -153,8 +153,13 @@ impl Calls {
         }
     }
 
+    /// The follower will wait until it has applied the index. Its commit notices are released first, so that it applies the entries
+    /// while the quorum answers.
     async fn read_index(self: Arc<Self>, _: NodeId, (): ()) -> Result<LogIndex, Problem> {
-        leader_read_index(&self.raft).await.map(LogIndex)
+        self.connections.notice_demand.require_sent();
+        let index = leader_read_index(&self.raft).await?;
+        self.connections.notice_demand.require(index);
+        Ok(LogIndex(index))
     }
 
     async fn check_leader(self: Arc<Self>, asker: NodeId, vote: Vote) -> Result<LeaderCheck, Problem> {
@@ -178,9 +183,12 @@ impl Calls {
         };
         let opened = stream::unfold(input, |mut input| async move { Some((input.next().await?, input)) });
         let envelopes = self.connections.envelopes;
+        let notice_demand = self.connections.notice_demand;
         let replies = self.raft.stream_append(opened).map(move |result| {
             let result: AppendReply = reply(result)?;
-            Ok(envelopes.seal(NodeId(leader.load(Ordering::Relaxed)), result))
+            let mut envelope = envelopes.seal(NodeId(leader.load(Ordering::Relaxed)), result);
+            envelope.declines_notices = !notice_demand.has_guards();
+            Ok(envelope)
         });
         // The reason for a refusal follows the replies to all accepted requests.
         let refusal = stream::once(refusal).filter_map(|refusal| std::future::ready(refusal.ok().map(Err)));

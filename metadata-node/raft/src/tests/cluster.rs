@@ -166,6 +166,11 @@ impl TestNode {
         *self.network.link.delay.lock().unwrap() = delay;
     }
 
+    /// The number of small appends, commit notices and heartbeats that the node has sent or received.
+    pub(super) fn append_requests(&self) -> usize {
+        self.network.link.append_requests.load(Ordering::Relaxed)
+    }
+
     /// Refuses the connections of other nodes. The node can still connect to them.
     pub(super) fn stop_serving(&self) {
         self.network.stop_serving.cancel();
@@ -253,6 +258,7 @@ struct Link {
     /// 0 for no limit.
     packet_bytes_max: AtomicUsize,
     delay: Mutex<Duration>,
+    append_requests: AtomicUsize,
 }
 
 impl TestNetwork {
@@ -316,6 +322,7 @@ async fn copy(
                 std::future::pending::<()>().await;
             }
 
+            link.append_requests.fetch_add(count_append_requests(&buffer[..read]), Ordering::Relaxed);
             let arrival = Instant::now() + *link.delay.lock().unwrap();
             if read == 0 || sent.send((arrival, buffer[..read].to_vec())).await.is_err() {
                 return io::Result::Ok(());
@@ -336,6 +343,15 @@ async fn copy(
         to.shutdown().await
     };
     futures::future::try_join(send, deliver).await.map(drop)
+}
+
+/// Counts a field that only the requests of a leader have. Large packets are skipped, because searching them slows other tests.
+fn count_append_requests(packet: &[u8]) -> usize {
+    const FIELD: &[u8] = b"leader_commit";
+    if packet.len() > 4_096 {
+        return 0;
+    }
+    packet.windows(FIELD.len()).filter(|window| *window == FIELD).count()
 }
 
 impl Network for TestNetwork {

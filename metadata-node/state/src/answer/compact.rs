@@ -77,9 +77,7 @@ fn range_to_compact(
     if all_new == 0 && removable.is_none() {
         return None;
     }
-    let interval = state.settings.typed.compact_interval;
-    let pause = config.max_compaction_lag.map_or(interval, |lag| lag.min(interval));
-    let next_round = known.finished.1.saturating_add(pause);
+    let next_round = next_round(state, config, known);
     if next_round > now && all_new < limits::COMPACT_BYTES_ENOUGH {
         return None;
     }
@@ -118,6 +116,61 @@ fn range_to_compact(
         since = since.or(first.filter(|_| enough(new_bytes)).map(|first| first.max(next_round)));
     }
     Some((since?.min(now), until))
+}
+
+/// A lower bound of the time at which [`compaction_candidate`] finds a round in a partition that does not change, whatever its
+/// table does.
+pub(super) fn earliest_compaction(
+    state: &State,
+    PartitionRef { on, topic, partition }: PartitionRef<'_>,
+) -> Option<Timestamp> {
+    let config = &topic.typed;
+    if !config.cleanup_compact {
+        return None;
+    }
+    let known = state.compactions.get(on);
+
+    let removable =
+        known.removable_tombstones(partition, config.delete_retention, Timestamp::from_millis(i64::MAX));
+    let by_tombstones = removable.filter(|_| has_clean_slices(partition, &known)).map(|(_, since)| since);
+    let due =
+        by_tombstones.into_iter().chain(earliest_for_new_records(state, topic, partition, &known)).min()?;
+
+    let waits = partition.slices.bytes_from(known.clean_until) < limits::COMPACT_BYTES_ENOUGH;
+    Some(if waits { due.max(next_round(state, config, &known)) } else { due })
+}
+
+/// When the new records are enough for a round, and the first of them is old enough.
+fn earliest_for_new_records(
+    state: &State,
+    topic: &Topic,
+    partition: &Partition,
+    known: &Compaction,
+) -> Option<Timestamp> {
+    let config = &topic.typed;
+    let first = partition.slices.some_from(known.clean_until, 1).pop()?;
+
+    let new_bytes = partition.slices.bytes_from(known.clean_until);
+    let enough = if config.min_cleanable_ratio.is_reached(new_bytes, partition.slices.summary().bytes) {
+        Timestamp::MIN
+    } else {
+        oldest_new_record(state, topic, partition, known)?.saturating_add(config.max_compaction_lag?)
+    };
+
+    let lag = config.min_compaction_lag;
+    if lag.is_zero() {
+        return Some(enough);
+    }
+    let aged = first.append_time(&state.segments)?.max(first.max_timestamp).saturating_add(lag);
+    let overdue = config.max_compaction_lag.map(|max| first.max_timestamp.saturating_add(max.max(lag)));
+    Some(enough.max(overdue.map_or(aged, |overdue| overdue.min(aged))))
+}
+
+/// The end of the pause after the last round.
+fn next_round(state: &State, config: &TopicConfig, known: &Compaction) -> Timestamp {
+    let interval = state.settings.typed.compact_interval;
+    let pause = config.max_compaction_lag.map_or(interval, |lag| lag.min(interval));
+    known.finished.1.saturating_add(pause)
 }
 
 /// Whether a record that is not compacted yet is older than `max.compaction.lag.ms`.

@@ -1,7 +1,7 @@
 //! Which maintenance jobs are due, and which job a worker gets.
 //!
-//! The scan visits every partition, so the leader runs it once every [`DueWork::PERIOD`] and answers all workers from
-//! the result. An outdated result only costs an empty job or a short wait.
+//! The leader scans the partitions of its [agenda](super::Agenda) once every [`DueWork::PERIOD`], and answers all workers
+//! from the result. An outdated result only costs an empty job or a short wait.
 //!
 //! Design: `docs/dev/design/garbage-collection.md`.
 
@@ -18,14 +18,13 @@ use super::job::{deletable, deletable_from, deletable_pages, next_deletion};
 use super::key_erasure::due_erasures;
 use super::merge::{MergePlanner, Run};
 use super::page::slices_to_page;
-use super::partitions::partitions_from;
 use super::queue::due_dead_letters;
 use super::table::DueTables;
 use crate::State;
 use crate::log::partition::Slice;
 
 /// The result of one scan of the state, and the jobs that were assigned since.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueWork {
     /// Log time of the scan.
     scanned: Timestamp,
@@ -42,7 +41,7 @@ pub struct DueWork {
 }
 
 /// The due work of one kind.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Found {
     since: Timestamp,
     backlog: u64,
@@ -74,7 +73,8 @@ impl DueWork {
         Self::find_with(&mut MergePlanner::default(), state, now, archived)
     }
 
-    /// Same as [`find`](Self::find), but the slices that a planner has given to workers are not due.
+    /// Same as [`find`](Self::find), but the slices that a planner has given to workers are not due, and only the
+    /// partitions of its agenda are visited.
     pub fn find_with(planner: &mut MergePlanner, state: &State, now: Timestamp, archived: LogIndex) -> Self {
         let tables = DueTables::find(state, now, archived);
         let mut due = Self {
@@ -87,14 +87,17 @@ impl DueWork {
         };
         let mut merges = MergeTotals::default();
         let mut compactions = Vec::new();
-        let backlog = planner.backlog(state, now);
+        planner.agenda.begin_scan(state);
+        let mut backlog = planner.backlog(state, now);
+
+        // The search borrows the planner.
+        let mut agenda = std::mem::take(&mut planner.agenda);
         let search = planner.search(state, now);
-        for partition in partitions_from(state, None) {
+        for partition in agenda.due(state, now) {
             if let Some(run) = search.run_of(partition, true) {
                 due.add(JobKind::Merge, append_time(state, &run.slices));
                 merges.add(&run);
-            } else if let Some(since) = backlog.partitions.get(&partition.on) {
-                due.add(JobKind::Merge, *since);
+                backlog.partitions.remove(&partition.on);
             }
             if let Some(candidate) = compaction_candidate(state, partition, now) {
                 due.add(JobKind::CompactKeys, candidate.due_since);
@@ -102,6 +105,13 @@ impl DueWork {
             }
             if let Some(slices) = slices_to_page(state, partition) {
                 due.add(JobKind::PageOut, append_time(state, &slices));
+            }
+        }
+        planner.agenda = agenda;
+
+        for (on, since) in &backlog.partitions {
+            if state.topics.get(on.topic).is_some() {
+                due.add(JobKind::Merge, *since);
             }
         }
         for (since, _) in due_erasures(state, now) {

@@ -1,7 +1,8 @@
-//! Fetch plans.
+//! Fetch plans, and the bytes of the inline slices that they name.
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::holes::start_of_last;
 use carnax_core::id::TopicPartition;
@@ -9,43 +10,107 @@ use carnax_core::limits;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
 use carnax_rpc::{
-    FetchFrom, FetchPlan, FetchPlans, InlineSlice, IsolatedPlan, PlanFetch, PlanFetches, PlannedSlice,
+    ATTACHED_BYTES_MAX, FetchFrom, FetchPlan, FetchPlans, INLINE_READ_BYTES_MAX, INLINE_READ_SLICES_MAX,
+    InlineBytes, InlineSlice, IsolatedPlan, PlanFetch, PlanFetches, PlannedSlice, ReadInlineSlices, SliceRef,
 };
 
 use super::{planned, reported_end, time_search};
-use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::partition::Partition;
+use crate::{FeatureLevel, State};
 
-/// Plans a fetch: finds the bytes that hold the records of a partition from a position up to the stable offset, and returns
-/// those that are not in the object store yet. The time does not depend on the backlog.
+/// Plans a fetch: finds the bytes that hold the records of a partition from a position up to the stable offset. The time does
+/// not depend on the backlog.
 ///
 /// # Errors
 /// `topic_not_found`, `topic_recreated`, `partition_not_found`; `offset_below_log_start` and
 /// `offset_above_high_watermark` with both bounds in the facts; `invalid_value` for a plan of no slices or too many;
 /// `unavailable` if the caller cannot read the first slice, because it is inline.
 pub fn plan_fetch(state: &State, request: &PlanFetch) -> Result<FetchPlan, Problem> {
-    plan_within(state, request, limits::PLAN_INLINE_BYTES_MAX, false).map(|isolated| isolated.plan)
+    Planner::new(state).plan(request, false).map(|isolated| isolated.plan)
 }
 
-/// Plans several fetches. Once their inline bytes fill a response, plans end before their next inline slice.
-///
-/// A plan that would start with it has an empty slice instead: without any slice, frontends would skip to the high
-/// watermark.
+/// Plans several fetches, which share one limit of attached inline bytes.
 pub fn plan_fetches(state: &State, request: &PlanFetches) -> FetchPlans {
-    let mut inline_left = usize::try_from(limits::FETCH_BYTES_MAX).unwrap_or(usize::MAX);
-    let plans = request.fetches.iter().map(|fetch| {
-        let isolated =
-            plan_within(state, fetch, inline_left.min(limits::PLAN_INLINE_BYTES_MAX), request.uncommitted)?;
-        inline_left =
-            inline_left.saturating_sub(isolated.plan.inline.iter().map(|slice| slice.bytes.len()).sum());
-        Ok(isolated)
-    });
+    let mut planner = Planner::new(state);
+    let plans = request.fetches.iter().map(|fetch| planner.plan(fetch, request.uncommitted));
     FetchPlans { plans: plans.collect() }
 }
 
-/// A plan that ends with the slice that reaches `inline_max` inline bytes. It has no slices only if there are no records
-/// between its start and its high watermark.
+/// Returns the bytes of those slices that are still inline, and still in their partitions.
+///
+/// # Errors
+/// `invalid_value` for too many slices or bytes.
+pub fn read_inline_slices(state: &State, request: &ReadInlineSlices) -> Result<InlineBytes, Problem> {
+    let count = request.slices.len();
+    let bytes = request.slices.iter().fold(0_u64, |sum, slice| sum.saturating_add(slice.bytes.length));
+    if count > INLINE_READ_SLICES_MAX || bytes > INLINE_READ_BYTES_MAX {
+        let detail = format_args!(
+            "read of inline slices too large: {count} slices with {bytes} bytes, limit {INLINE_READ_SLICES_MAX} with \
+             {INLINE_READ_BYTES_MAX}"
+        );
+        return Err(Problem::new(ErrorCode::InvalidValue, detail));
+    }
+
+    Ok(InlineBytes { slices: request.slices.iter().map(|wanted| inline_bytes(state, wanted)).collect() })
+}
+
+fn inline_bytes(state: &State, wanted: &SliceRef) -> Option<Bytes> {
+    let partition = state.topics.live(wanted.on.topic)?.partition(wanted.on.partition).ok()?;
+    let slice = partition.slices.some_from(wanted.base_offset, 1).pop()?;
+    let (key, _) = state.segments.object(slice.segment)?;
+    let object = state.segments.inline().object(slice.segment)?;
+    (key == wanted.segment && slice.bytes() == wanted.bytes).then(|| object.slice(slice.range()))
+}
+
+/// Makes the plans of one answer.
+struct Planner<'a> {
+    state: &'a State,
+    /// Whether frontends can request inline bytes that are not attached.
+    has_inline_reads: bool,
+    /// The inline bytes that can still be attached.
+    bytes_left: usize,
+}
+
+impl<'a> Planner<'a> {
+    fn new(state: &'a State) -> Self {
+        let has_inline_reads = state.served_level() >= FeatureLevel::INLINE_READS;
+        let response_bytes = usize::try_from(limits::FETCH_BYTES_MAX).unwrap_or(usize::MAX);
+        let bytes_left = if has_inline_reads { ATTACHED_BYTES_MAX } else { response_bytes };
+        Self { state, has_inline_reads, bytes_left }
+    }
+
+    fn plan(&mut self, request: &PlanFetch, uncommitted: bool) -> Result<IsolatedPlan, Problem> {
+        let inline_max = if self.has_inline_reads {
+            usize::MAX
+        } else {
+            self.bytes_left.min(limits::PLAN_INLINE_BYTES_MAX)
+        };
+        let mut isolated = plan_within(self.state, request, inline_max, uncommitted)?;
+        if self.has_inline_reads {
+            detach_bytes(&mut isolated.plan, self.bytes_left);
+        }
+
+        self.bytes_left = self.bytes_left.saturating_sub(isolated.plan.attached_bytes());
+        Ok(isolated)
+    }
+}
+
+/// Removes the bytes of a slice that the reader has begun, which its frontend probably has. Removes the others too if they
+/// exceed `bytes_max`: a part of them would save no call.
+fn detach_bytes(plan: &mut FetchPlan, bytes_max: usize) {
+    if let Some(begun) = plan.inline.first_mut().filter(|first| first.base_offset < plan.start) {
+        begun.bytes = None;
+    }
+    if plan.attached_bytes() > bytes_max {
+        plan.inline.iter_mut().for_each(|slice| slice.bytes = None);
+    }
+}
+
+/// A plan that ends with the slice that reaches `inline_max` inline bytes, with all of them attached.
+///
+/// It has no slices only if there are no records between its start and its high watermark, because frontends then skip to
+/// that. If `inline_max` is 0, a plan that would start with an inline slice therefore has an empty one.
 fn plan_within(
     state: &State,
     request: &PlanFetch,
@@ -99,13 +164,13 @@ fn plan_within(
                 if slices.is_empty() {
                     let bytes = ByteRange { length: 0, ..planned.bytes };
                     slices.push(PlannedSlice { bytes, base_offset: start, end_offset: start, ..planned });
-                    inline.push(InlineSlice { base_offset: start, bytes: object.slice(..0) });
+                    inline.push(InlineSlice { base_offset: start, bytes: Some(Bytes::new()) });
                 }
                 return ControlFlow::Break(());
             }
             let bytes = object.slice(slice.range());
             inline_bytes += bytes.len();
-            inline.push(InlineSlice { base_offset: slice.base, bytes });
+            inline.push(InlineSlice { base_offset: slice.base, bytes: Some(bytes) });
         }
         bytes = bytes.saturating_add(planned.bytes.length);
         slices.push(planned);

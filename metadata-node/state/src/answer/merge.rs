@@ -8,6 +8,7 @@
 //! Design: `docs/dev/design/merges.md`.
 
 mod claims;
+pub(super) mod earliest;
 mod erasure;
 mod expiry;
 mod growth;
@@ -36,11 +37,11 @@ use self::round::{Round, RoundSegments};
 pub(super) use self::run::Run;
 use self::search::RunSearch;
 use self::waiting::WaitingRuns;
+use super::agenda::Agenda;
 use super::compact::planner::CompactionPlanner;
 use crate::State;
-use crate::log::segment::{Moment, SegmentNumber};
+use crate::log::segment::SegmentNumber;
 use crate::maintenance::job::MERGE_WORKERS_MAX;
-use crate::maintenance::retention;
 
 /// Plans merges, and remembers the plans that workers are executing. It is not replicated: after a change of the leader,
 /// two workers may get the same slices once.
@@ -48,6 +49,8 @@ use crate::maintenance::retention;
 pub struct MergePlanner {
     /// The plans of key compaction, which has the same workers.
     pub compactions: CompactionPlanner,
+    /// The partitions that may have work of any kind.
+    pub agenda: Agenda,
     claims: Claims,
     erasure: ErasurePass,
     /// The number of the first segment that has not been in a round. A segment is offered once, so that slices that
@@ -164,15 +167,17 @@ impl MergePlanner {
             if self.growing.is_none() && self.is_busy(state, now) {
                 self.growing = GrowingRound::new(state, SegmentNumber(self.next_round));
             }
-            let complete = self.growing.take_if(|round| round.grow(state, &self.claims, plan_bytes, now));
+            let complete = self
+                .growing
+                .take_if(|round| round.grow(state, &mut self.agenda, &self.claims, plan_bytes, now));
             let Some(round) = complete else { break };
             self.next_round = round.end().0;
-            self.waiting.add(state, &round.into_runs(state, &self.claims, now));
+            self.waiting.add(state, &round.into_runs(state, &mut self.agenda, &self.claims, now));
         }
     }
 
     /// Whether the next round should be wide: it fills an object before a partition is due, or merges are far behind.
-    fn is_busy(&self, state: &State, now: Timestamp) -> bool {
+    fn is_busy(&mut self, state: &State, now: Timestamp) -> bool {
         if self.sizes.typical(state).is_one_object {
             return false;
         }
@@ -180,7 +185,8 @@ impl MergePlanner {
         let merge_bytes = state.settings.typed.merge_bytes;
         let far_behind = merge_bytes * MergePlan::BYTES_FACTOR_MAX;
         let bytes = growth::available_bytes(state, from, far_behind);
-        let first_object = || Round::of(state, &RoundSegments::first_from(state, from), &self.claims, now);
+        let mut first_object =
+            || Round::of(state, &mut self.agenda, &RoundSegments::first_from(state, from), &self.claims, now);
         bytes > far_behind || bytes > merge_bytes && !first_object().has_due_partition(state)
     }
 
@@ -214,14 +220,18 @@ impl MergePlanner {
             let from = SegmentNumber(self.next_round);
             let segments = RoundSegments::first_from(state, from);
             self.next_round = growth::first_new(state, from, segments.start(), now).0;
-            if only_full && !segments.is_full {
+            let numbers = segments.start()..segments.end;
+            if !segments.is_full && (only_full || self.agenda.is_idle_round(state, &numbers)) {
                 break;
             }
-            let round = Round::of(state, &segments, &self.claims, now);
+            let round = Round::of(state, &mut self.agenda, &segments, &self.claims, now);
             if round.is_due(state) {
                 return Some(round);
             }
             if !round.is_full {
+                if round.has_all_slices(&segments) {
+                    self.agenda.note_idle_round(numbers);
+                }
                 break;
             }
             self.next_round = round.end.0;
@@ -286,16 +296,4 @@ pub fn plan_merge(state: &State, request: &PlanMerge, now: Timestamp) -> Result<
 fn log_start_in(run: &Run<'_>) -> Option<(TopicPartition, Offset)> {
     let log_start = run.topic.partition(run.on.partition).ok()?.log_start;
     (run.slices.first()?.base < log_start).then_some((run.on, log_start))
-}
-
-/// Partitions whose log start retention would move, at most `limit`.
-pub fn due_retention(state: &State, now: Timestamp, limit: usize) -> Vec<TopicPartition> {
-    let level = state.served_level();
-    let at = Moment { index: state.applied, time: state.deletion_time(now), level };
-    let due = state.topics.partition_refs().filter(|partition| {
-        let holds = || state.groups.queues.holds(&state.topics, at, partition.on);
-        partition.topic.deletion.is_none()
-            && retention::log_start(*partition, &state.segments, &state.tables, holds, at, &mut 1).is_some()
-    });
-    due.map(|partition| partition.on).take(limit).collect()
 }

@@ -41,14 +41,20 @@ pub fn plan_page(state: &State, request: &PlanPage, now: Timestamp) -> Result<Pa
 }
 
 /// The manifest pages that must be paged in next: the last one of each partition with key compaction. There are none while
-/// memory is scarce.
+/// memory is scarce. Visits all partitions, unlike an [`Agenda`](super::Agenda).
 pub fn pages_to_page_in(state: &State) -> Vec<PlannedPage> {
-    if !state.merges_can_wait() || state.topics.page_count == 0 {
+    pages_to_page_in_among(state, state.topics.partition_refs())
+}
+
+pub(super) fn pages_to_page_in_among<'a>(
+    state: &State,
+    partitions: impl Iterator<Item = PartitionRef<'a>>,
+) -> Vec<PlannedPage> {
+    if !state.merges_can_wait() {
         return Vec::new();
     }
-    let compacted = state.topics.by_id.iter().filter(|(_, topic)| topic.typed.cleanup_compact);
-    let partitions = compacted.flat_map(|(id, topic)| topic.partition_refs(*id));
-    partitions.filter_map(|found| Some(found.partition.pages.last()?.planned(found.on))).collect()
+    let compacted = partitions.filter(|found| found.topic.typed.cleanup_compact);
+    compacted.filter_map(|found| Some(found.partition.pages.last()?.planned(found.on))).collect()
 }
 
 /// The manifest pages that must be paged in next to reach a first page with deleted records, or one that an erasure searches.
@@ -107,7 +113,7 @@ fn begins_with_merged(state: &State, partition: &Partition, count: u64) -> bool 
 }
 
 /// With full pages only, ten thousand partitions would reach `slices.max` before their first page.
-fn page_slices(state: &State) -> u64 {
+pub(super) fn page_slices(state: &State) -> u64 {
     let full = state.settings.typed.page_slices;
     if state.topics.slice_count >= state.slices_allowed() / 4 { full.min(EARLY_PAGE_SLICES) } else { full }
 }

@@ -1,11 +1,12 @@
-//! Iterates over the partitions of all topics.
+//! Iterates over partitions.
 
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 
-use carnax_core::id::TopicPartition;
+use carnax_core::id::{PartitionIndex, TopicPartition};
 
 use crate::State;
-use crate::log::topic::PartitionRef;
+use crate::log::topic::{PartitionRef, Topic};
 
 /// All partitions, starting after `after` and wrapping around, so that repeated calls reach each of them.
 pub(super) fn partitions_from(
@@ -15,6 +16,12 @@ pub(super) fn partitions_from(
     let following = partitions_in(state, (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
     let preceding = after.map(|after| partitions_in(state, (Bound::Unbounded, Bound::Included(after))));
     following.chain(preceding.into_iter().flatten())
+}
+
+/// The partitions that two versions of a topic do not share.
+pub(super) fn copied_partitions(old: &Topic, new: &Topic) -> impl Iterator<Item = PartitionIndex> {
+    let pairs = (0..).zip(old.partitions.iter().zip(&new.partitions));
+    pairs.filter(|(_, (old, new))| !Arc::ptr_eq(old, new)).map(|(index, _)| PartitionIndex(index))
 }
 
 /// The partitions in a range, in order.

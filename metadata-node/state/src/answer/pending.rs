@@ -12,16 +12,15 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::concern::Subject;
 use carnax_rpc::{AuditState, JobKind, QueueOrder, TableFault};
 
+use super::agenda::Agenda;
 use super::audit::audit_state;
 use super::due::{DueWork, describe_job};
 use super::due_object::{DeadBytes, ObjectTopics, next_dead_object};
 use super::flush::flush_deadline;
 use super::job::deletable_from;
 use super::key_erasure::pending_erasures;
-use super::merge::due_retention;
-use super::page::pages_to_page_in;
 use super::queue::{due_dead_letters, first_scheduled};
-use super::table::{exported_topic, table_health};
+use super::table::{exported_topic, overdue_since};
 use super::work::{Pending, Work};
 use crate::State;
 
@@ -31,13 +30,18 @@ const PARTITIONS_MAX: usize = 100;
 /// After fewer failures, the next job of a table may just be a long one.
 const TABLE_FAILURES_LASTING: u32 = 4;
 
-/// All work that the state shows to be due. Visits each partition a few times. The backup has nothing from before the entry
-/// `backup_start`.
-pub fn pending_work(state: &State, due: &DueWork, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
+/// All work that the state shows to be due. The backup has nothing from before the entry `backup_start`.
+pub fn pending_work(
+    state: &State,
+    agenda: &mut Agenda,
+    due: &DueWork,
+    now: Timestamp,
+    backup_start: LogIndex,
+) -> Vec<Pending> {
     let mut pending = pending_erasures(state, now, backup_start);
     pending.extend(jobs(state, due, now));
     pending.extend(deletions(state, now, backup_start));
-    pending.extend(partitions(state, now));
+    pending.extend(partitions(state, agenda, now));
     pending.extend(tables(state, due, now));
     pending.extend(wakeups(state));
     pending.extend(queues(state, now));
@@ -117,10 +121,14 @@ fn deletions(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pendi
         .collect()
 }
 
-fn partitions(state: &State, now: Timestamp) -> impl Iterator<Item = Pending> {
-    let expired = due_retention(state, now, PARTITIONS_MAX).into_iter().map(|on| (Work::Retention, on));
-    let paged =
-        pages_to_page_in(state).into_iter().take(PARTITIONS_MAX).map(|page| (Work::PageIn, page.key.on));
+fn partitions(state: &State, agenda: &mut Agenda, now: Timestamp) -> impl Iterator<Item = Pending> {
+    let expired =
+        agenda.due_retention(state, now, PARTITIONS_MAX).into_iter().map(|on| (Work::Retention, on));
+    let paged = agenda
+        .pages_to_page_in(state)
+        .into_iter()
+        .take(PARTITIONS_MAX)
+        .map(|page| (Work::PageIn, page.key.on));
     expired.chain(paged).filter_map(move |(work, on)| {
         let topic = state.topics.get(on.topic)?;
         let partition = topic.partition(on.partition).ok()?;
@@ -132,15 +140,11 @@ fn partitions(state: &State, now: Timestamp) -> impl Iterator<Item = Pending> {
 
 fn tables(state: &State, due: &DueWork, now: Timestamp) -> Vec<Pending> {
     let mut pending = Vec::new();
-    for table in table_health(state, now).into_iter().filter(|table| !table.overdue.is_zero()) {
-        pending.push(
-            Pending::new(Work::TableExport)
-                .of_topic(&table.summary.topic)
-                .since(now.saturating_sub(table.overdue)),
-        );
-    }
     for table in state.tables.by_id.values() {
         let Some(topic) = exported_topic(state, table) else { continue };
+        if let Some(since) = overdue_since(state, table, topic, now) {
+            pending.push(Pending::new(Work::TableExport).of_topic(&topic.name).since(since));
+        }
         // An uncertain table is a matter for its owner. As a concern, it would hide the faults of the cluster.
         if let Some((TableFault::Stopped, since)) = table.current_fault(topic) {
             pending.push(Pending::new(Work::StoppedTable).of_topic(&topic.name).since(since));

@@ -169,10 +169,15 @@ pub fn queue_announcements(state: &State, now: Timestamp) -> Vec<QueueAnnounceme
 
 /// About when the first scheduled message that waits for its first delivery is or was due.
 pub(super) fn first_scheduled(state: &State, queue: &Queue, now: Timestamp) -> Option<Timestamp> {
+    let marks = &state.groups.queues.marks;
+    if marks.past.is_empty() && marks.blocks.len() + queue.schedule.len() + queue.moved.len() == 0 {
+        return None;
+    }
+
     let times = queue.positions.iter().filter_map(|(on, position)| {
         let next = position.next.max(partition_of(&state.topics, *on)?.log_start);
         // Without receives, the queue passes no marks, and they expire once they are due.
-        let past = state.groups.queues.marks.first_past_after(*on, next);
+        let past = marks.first_past_after(*on, next);
         past.into_iter().chain(schedule::count(state, queue, *on, now).earliest).min()
     });
     times.min()

@@ -24,7 +24,7 @@ use crate::maintenance::table::{Table, lease_duration};
 const ERASURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The tables that had due work at a scan, in the order in which workers get them.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueTables {
     /// Each with the time since which it waits for a worker.
     waiting: Arc<[(Timestamp, TableId)]>,
@@ -110,10 +110,21 @@ pub fn table_health(state: &State, now: Timestamp) -> Vec<TableHealth> {
     let health = state.tables.by_id.iter().filter_map(|(id, table)| {
         let topic = exported_topic(state, table)?;
         let summary = summary(state, *id, table, topic, now);
-        let due = interval_end(table, topic).max(table.schedule.not_before).filter(|_| summary.backlog > 0);
-        Some(TableHealth { summary, overdue: now.since(due.unwrap_or(now)), failures: table.failures })
+        let overdue = now.since(overdue_since(state, table, topic, now).unwrap_or(now));
+        Some(TableHealth { summary, overdue, failures: table.failures })
     });
     health.collect()
+}
+
+/// Since when an export has been due by `table.interval.ms`. Visits no partition before that time.
+pub(super) fn overdue_since(
+    state: &State,
+    table: &Table,
+    topic: &Topic,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let due = interval_end(table, topic).max(table.schedule.not_before)?;
+    (due < now && backlog_records(state, table, topic) > 0).then_some(due)
 }
 
 /// Whether the cluster has tables, including paused and dropped ones.

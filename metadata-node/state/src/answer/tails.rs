@@ -18,6 +18,7 @@ use carnax_rpc::{
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
+use super::partitions::copied_partitions;
 use super::{planned, reported_end};
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -165,12 +166,6 @@ fn has_same_partitions(old: &Topic, new: &Topic) -> bool {
     old.name == new.name
         && old.deletion.is_some() == new.deletion.is_some()
         && old.partitions.len() == new.partitions.len()
-}
-
-/// The partitions that two versions of a topic do not share.
-fn copied_partitions(old: &Topic, new: &Topic) -> impl Iterator<Item = PartitionIndex> {
-    let pairs = (0..).zip(old.partitions.iter().zip(&new.partitions));
-    pairs.filter(|(_, (old, new))| !Arc::ptr_eq(old, new)).map(|(index, _)| PartitionIndex(index))
 }
 
 fn partitions_among(subjects: &[WatchedSubject]) -> impl Iterator<Item = TopicPartition> {

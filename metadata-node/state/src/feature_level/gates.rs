@@ -24,4 +24,7 @@ gates! {
     ERASURE_OF_LETTERS = V0_8;
     /// Retention counts from the append of a record, whatever its timestamp.
     AGE_FROM_APPEND = V0_8;
+    /// Plans name inline slices without their bytes, which `ReadInlineSlices` returns. Below it, plans end at a limit of
+    /// inline bytes, and workers depend on `RepeatedSlices`.
+    INLINE_READS = V0_8;
 }

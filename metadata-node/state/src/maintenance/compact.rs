@@ -25,6 +25,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_rpc::FinishCompaction;
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::partition::Partition;
@@ -84,6 +85,17 @@ impl Compactions {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &Compaction)> {
         self.0.iter()
+    }
+
+    /// The partitions whose progress differs in another version of the table. The time depends only on the rows that the
+    /// versions do not share.
+    pub(crate) fn changed_since(&self, former: &Self) -> impl Iterator<Item = TopicPartition> {
+        let differences = (!former.0.ptr_eq(&self.0)).then(|| former.0.diff(&self.0));
+        differences.into_iter().flatten().map(|difference| {
+            let (DiffItem::Add(on, _) | DiffItem::Remove(on, _) | DiffItem::Update { new: (on, _), .. }) =
+                difference;
+            *on
+        })
     }
 
     /// The partition whose round has finished last.

@@ -207,6 +207,7 @@ impl Table {
     pub(crate) fn current_fault(&self, topic: &Topic) -> Option<(TableFault, Timestamp)> {
         let mut partitions = topic.partitions.iter().zip(self.current.each());
         let has_gap = self.is_cdc
+            && self.behind_since.is_some()
             && self.current.version.is_some()
             && partitions.any(|(partition, exported)| exported < partition.log_start);
         self.behind_since.filter(|_| has_gap).map(|since| (TableFault::Stopped, since)).or(self.fault)

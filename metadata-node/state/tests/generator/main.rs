@@ -1,7 +1,7 @@
 //! Random entries with all commands, applied directly to the state.
 //!
 //! Each seed starts a cluster with some features, a few shared names, tiny thresholds and a feature level from 12 on. After
-//! each entry, jobs, their identities and records must be conserved, and a twin must have decided the same. After most, the tails of a feed must give the plans of the state. The *full check* adds the invariants,
+//! each entry, jobs, their identities and records must be conserved, and a twin must have decided the same. After most, the tails of a feed must give the plans of the state, and an agenda the work of a full scan. The *full check* adds the invariants,
 //! compares the snapshots of both, and reloads the twin. A failure is shrunk, and prints the command that repeats it.
 //!
 //! | variable | meaning | default |
@@ -20,6 +20,7 @@
     reason = "tests read variables and start processes"
 )]
 
+mod agenda;
 mod change;
 mod clients;
 mod commands;

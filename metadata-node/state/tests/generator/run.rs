@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::time::Timestamp;
+use carnax_metadata_state::answer::Agenda;
 use carnax_metadata_state::invariant::{self, Ledger};
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Entry, FeatureLevel, Outcome, State, answer, snapshot};
 
+use crate::agenda;
 use crate::change::{Change, Checked, Violation, require};
 use crate::clients::Clients;
 use crate::commands::{self, Mix};
@@ -37,6 +39,8 @@ pub(crate) struct Run<'a> {
     identities: IdentityModel,
     records: RecordModel,
     feed: Feed,
+    /// It is kept across restores.
+    agenda: Agenda,
     /// The level of the last entry with commands. A few entries of the former level can follow an upgrade.
     stamped: FeatureLevel,
     /// A line for each step, if it is wanted.
@@ -57,6 +61,7 @@ impl<'a> Run<'a> {
             identities: IdentityModel::default(),
             records: RecordModel::default(),
             feed: Feed::new(scenario.seed),
+            agenda: Agenda::default(),
             stamped: scenario.first_level,
             trace: None,
         }
@@ -117,6 +122,11 @@ impl<'a> Run<'a> {
         }
         if random.chance(60) {
             self.feed.check(&random, &self.state, &self.ledger)?;
+        }
+        if random.chance(40) {
+            // To an agenda, the twin looks like an installed snapshot.
+            let state = if random.chance(5) { &self.twin } else { &self.state };
+            agenda::check(&mut self.agenda, &random, state)?;
         }
         if is_checked { self.check_fully() } else { Ok(()) }
     }

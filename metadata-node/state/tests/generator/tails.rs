@@ -6,7 +6,8 @@ use carnax_metadata_state::State;
 use carnax_metadata_state::answer::{self, SentTails};
 use carnax_metadata_state::invariant::{Ledger, Records};
 use carnax_rpc::{
-    FetchFrom, PlanFetch, PlanFetches, TailFetch, Tails, TopicRef, WatchPartitions, WatchedSubject,
+    FetchFrom, FetchPlan, PlanFetch, PlanFetches, ReadInlineSlices, SliceRef, TailFetch, Tails, TopicRef,
+    WatchPartitions, WatchedSubject,
 };
 
 use crate::change::{Checked, require};
@@ -79,11 +80,11 @@ impl Feed {
                 max_slices: 100,
                 takes_inline: true,
             };
-            let expected = answer::plan_fetches(state, &PlanFetches { fetches: vec![query], uncommitted })
-                .plans
-                .remove(0);
+            let request = PlanFetches { fetches: vec![query], uncommitted };
+            let mut expected = answer::plan_fetches(state, &request).plans.remove(0);
             // A tail keeps the bytes of a slice whose object has reached the store since.
-            if let Ok(expected) = &expected {
+            if let Ok(expected) = &mut expected {
+                attach_bytes(state, on, &mut expected.plan);
                 let inline = &expected.plan.inline;
                 found
                     .plan
@@ -95,5 +96,15 @@ impl Feed {
             })?;
         }
         Ok(())
+    }
+}
+
+/// Reads the inline bytes that a plan lacks, because a tail has all of them.
+fn attach_bytes(state: &State, on: TopicPartition, plan: &mut FetchPlan) {
+    for inline in plan.inline.iter_mut().filter(|inline| inline.bytes.is_none()) {
+        let slices = plan.slices.iter().filter(|slice| slice.base_offset == inline.base_offset);
+        let request = ReadInlineSlices { slices: slices.map(|slice| SliceRef::new(on, slice)).collect() };
+        inline.bytes =
+            answer::read_inline_slices(state, &request).ok().and_then(|mut found| found.slices.pop()?);
     }
 }

@@ -3,6 +3,7 @@
 
 mod level_12;
 pub(crate) mod rate;
+mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::FlushPlan;
 use carnax_metadata_state::{Command, FeatureLevel, InlineMark, answer, restore};
 use carnax_rpc::{
-    AlterTopic, FetchFrom, ListManifests, PlanFetch, PlanFetches, ReplaceSlices, SegmentCommit,
+    AlterTopic, FetchFrom, FetchPlan, ListManifests, PlanFetch, PlanFetches, ReplaceSlices, SegmentCommit,
     SegmentOutcome, UnitSlice,
 };
 
@@ -146,12 +147,13 @@ fn a_plan_contains_the_bytes_of_inline_slices() {
 
     let bytes = |from: u8| -> Vec<u8> { (from..from + 100).collect() };
     let first = fixture.cluster.plan("q", 0, FetchFrom::Earliest).unwrap();
-    let found = first.slices.iter().map(|slice| first.inline_bytes(slice).map(|bytes| bytes.to_vec()));
+    let found =
+        first.slices.iter().map(|slice| first.inline_slice(slice)?.bytes.as_deref().map(<[u8]>::to_vec));
     assert_eq!(found.collect::<Vec<_>>(), [Some(bytes(8)), None, Some(bytes(8))]);
     let second = fixture.cluster.plan("q", 1, FetchFrom::Latest).unwrap();
     assert_eq!((second.high_watermark, second.inline), (Offset(2), vec![]));
     let second = fixture.cluster.plan("q", 1, FetchFrom::Earliest).unwrap();
-    assert_eq!(second.inline[0].bytes, bytes(108));
+    assert_eq!(second.inline[0].bytes, Some(bytes(108).into()));
 
     // A frontend of an earlier version gets no slice that it would look for in the object store.
     let plan_without = |from| {
@@ -190,13 +192,16 @@ fn the_plans_of_one_answer_contain_a_limited_number_of_inline_bytes_and_skip_no_
     let request = PlanFetches { fetches: vec![fetch; limits::FETCH_PARTITIONS_MAX], uncommitted: false };
     let answer = answer::plan_fetches(&fixture.cluster.state, &request);
     let plans: Vec<_> = answer.plans.into_iter().map(|plan| plan.unwrap().plan).collect();
-    let inline: usize = plans.iter().flat_map(|plan| &plan.inline).map(|slice| slice.bytes.len()).sum();
+    let inline: usize = plans.iter().map(FetchPlan::attached_bytes).sum();
     assert_eq!(inline as u64, limits::FETCH_BYTES_MAX);
     assert_eq!(plans[0].slices.len(), 10);
     let last = plans.last().unwrap();
     let [empty] = &last.slices[..] else { panic!("{last:?}") };
     assert_eq!((empty.base_offset, empty.end_offset, empty.bytes.length), (Offset(1), Offset(1), 0));
-    assert_eq!((last.inline_bytes(empty).unwrap().len(), last.high_watermark), (0, Offset(20)));
+    assert_eq!(
+        (last.inline_slice(empty).unwrap().bytes.as_deref(), last.high_watermark),
+        (Some(&[][..]), Offset(20))
+    );
 }
 
 #[test]

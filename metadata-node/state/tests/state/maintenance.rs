@@ -1,5 +1,6 @@
 //! Merges, key compaction, manifest pages, retention and orphans.
 
+pub(crate) mod agenda;
 pub(crate) mod compaction_lag;
 pub(crate) mod compaction_turns;
 pub(crate) mod compaction_worker;

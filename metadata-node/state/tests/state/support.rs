@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, NodeId, PartitionIndex, SegmentId, SessionId, TopicId,
+    TopicPartition,
 };
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::{Problem, Reason};
@@ -13,9 +15,9 @@ use carnax_metadata_state::{
     Command, Entry, FeatureLevel, Outcome, Reply, State, answer, invariant, restore, snapshot,
 };
 use carnax_rpc::{
-    CommitSegments, CreateTopic, DeleteTopic, FetchFrom, FetchPlan, OpenSession, PlanFetch, PurgeTopic,
-    SegmentCommit, SegmentsCommitted, TopicRef, TrimPartition, UndeleteTopic, UnitCommit, UnitOutcome,
-    UnitSlice,
+    CommitSegments, CreateTopic, DeleteTopic, FetchFrom, FetchPlan, OpenSession, PlanFetch, PlannedSlice,
+    PurgeTopic, ReadInlineSlices, SegmentCommit, SegmentsCommitted, SliceRef, TopicRef, TrimPartition,
+    UndeleteTopic, UnitCommit, UnitOutcome, UnitSlice,
 };
 
 pub(crate) const INCARNATION: Incarnation = Incarnation(1);
@@ -163,6 +165,20 @@ impl Cluster {
 
     pub(crate) fn plan(&self, name: &str, partition: u32, from: FetchFrom) -> Result<FetchPlan, Problem> {
         answer::plan_fetch(&self.state, &plan(name, partition, from, u64::MAX, 1_000))
+    }
+
+    /// The bytes of a planned slice, from its plan or by a further query; none if it is not inline.
+    pub(crate) fn inline_bytes(
+        &self,
+        plan: &FetchPlan,
+        partition: u32,
+        slice: &PlannedSlice,
+    ) -> Option<Bytes> {
+        plan.inline_slice(slice)?.bytes.clone().or_else(|| {
+            let on = TopicPartition { topic: plan.topic_id, partition: PartitionIndex(partition) };
+            let request = ReadInlineSlices { slices: vec![SliceRef::new(on, slice)] };
+            answer::read_inline_slices(&self.state, &request).unwrap().slices.remove(0)
+        })
     }
 }
 

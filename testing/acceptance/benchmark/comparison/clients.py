@@ -50,15 +50,16 @@ def compiled(jars: pathlib.Path, program: str) -> tempfile.TemporaryDirectory[st
     return folder
 
 
-def fill(system: System, topic: str, records: int, record_bytes: int) -> list[Entry]:
-    """Writes a backlog in large batches. Each partition counts as one producer, so a copy must keep the order of each."""
-    producer = Producer({"bootstrap.servers": system.bootstrap_servers, "linger.ms": 100, "queue.buffering.max.messages": 0})
+def fill(system: System, topic: str, records: int, record_bytes: int, settings: dict[str, int] | None = None) -> list[Entry]:
+    """Writes a backlog, by default in large batches. Each partition counts as one producer, so a copy must keep the order of each."""
+    producer = Producer({"bootstrap.servers": system.bootstrap_servers, "linger.ms": 100, "queue.buffering.max.messages": 0, **(settings or {})})
     partitions = system.topics[topic]
     entries = [Entry(number % partitions, number // partitions, 0, 0) for number in range(records)]
     for entry in entries:
         producer.produce(topic, HEADER.pack(entry.producer, entry.sequence, 0).ljust(record_bytes), partition=entry.producer)
 
-    producer.flush(DEADLINE_SECONDS)
+    # The delivery timeout of five minutes limits this wait.
+    producer.flush()
     assert system.stored(topic) == records, f"incomplete backlog in {topic}: expected {records}, actual {system.stored(topic)}"
     return entries
 

@@ -3,21 +3,16 @@
 import abc
 import concurrent.futures
 import contextlib
-import json
 import os
 import pathlib
-import random
 import secrets
 import shutil
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Iterator, Sequence
 
-import botocore.session
-from botocore.config import Config
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
@@ -25,18 +20,12 @@ import report
 from cluster import Cluster, Plan, running
 from harness.network import Loopback
 from harness.process import Process, status
-from harness.servers import Server
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
 BROKER_PORT, CONTROLLER_PORT = 11991, 11990
 # With three zones, two of three connections cross between them.
 CROSSING_SHARE = 2 / 3
 FOLLOWERS = 2
-ALLOWANCES = "cluster/put-allowances.json"
-BUDGET_TOPIC = "budget"
-PAUSING_WRITERS = 10
-# A busy machine makes hardly more uploads than the budget gains.
-SPENDING_SECONDS_MAX = 600
 
 
 class System(abc.ABC):
@@ -82,10 +71,6 @@ class System(abc.ABC):
     def bytes_between_zones(self, written_bytes: float, growth: dict[str, float]) -> float:
         """The traffic among the servers, from the growth of the counters."""
 
-    def without_savings(self) -> contextlib.AbstractContextManager[None]:
-        """When the context ends, the system has nothing left that it has saved while it was idle."""
-        return contextlib.nullcontext()
-
 
 class Kafka(System):
     def bytes_between_zones(self, written_bytes: float, growth: dict[str, float]) -> float:
@@ -96,8 +81,6 @@ class Carnax(System):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster.bootstrap_servers(), cluster.servers, cluster.folder)
         self.cluster, self.request_dollars, self.puts = cluster, 0.0, 0
-        self.claim_allowances()
-        cluster.create_topic(BUDGET_TOPIC, 1)
 
     def choose(self, durability: str) -> None:
         """Applies to new topics, including those that Streams and MirrorMaker create."""
@@ -115,59 +98,11 @@ class Carnax(System):
     def bytes_between_zones(self, written_bytes: float, growth: dict[str, float]) -> float:
         return growth["inline"] * (CROSSING_SHARE + FOLLOWERS)
 
-    def claim_allowances(self) -> None:
-        """Lists the three start allowances of the day as claimed, as earlier frontends would have done."""
-        settings = self.cluster.settings
-        login = {"aws_access_key_id": settings["AWS_ACCESS_KEY_ID"], "aws_secret_access_key": settings["AWS_SECRET_ACCESS_KEY"]}
-        place = {"region_name": settings["AWS_REGION"], "endpoint_url": settings["AWS_ENDPOINT_URL_S3"]}
-        store = botocore.session.get_session().create_client("s3", config=Config(proxies={}), **place, **login)
-
-        document = {"format_version": 1, "claimed_at": [time.time_ns() // 1_000_000] * 3}
-        store.put_object(Bucket=settings["CARNAX_OBJECT_STORE"].removeprefix("s3://"), Key=ALLOWANCES, Body=json.dumps(document))
-
-    @contextlib.contextmanager
-    def without_savings(self) -> Iterator[None]:
-        """Spends the PUT budget with tiny appends.
-
-        Only a writer that waits for its responses may spend savings. One such loop for each frontend runs until the context ends, and
-        uses all new budget. Writers with random pauses join it at first, because they cause several times as many uploads.
-        """
-        frontends, spent, ended = self.cluster.frontends, threading.Event(), threading.Event()
-        waits = {frontend: budget_waits(frontend) for frontend in frontends}
-
-        def write(frontend: Server, name: str, pause_max: float, end: threading.Event) -> None:
-            while not end.wait(random.uniform(0, pause_max)):
-                frontend.call("POST", f"/v1/topics/{BUDGET_TOPIC}/partitions/0/records", {"records": [{"value": "x"}]}, {"user-agent": name})
-
-        def is_spent() -> bool:
-            return all(budget_waits(frontend) > waits[frontend] and not has_savings(frontend) for frontend in frontends)
-
-        with concurrent.futures.ThreadPoolExecutor((1 + PAUSING_WRITERS) * len(frontends)) as pool, contextlib.ExitStack() as cleanup:
-            cleanup.callback(spent.set)
-            cleanup.callback(ended.set)
-            writers = [pool.submit(write, frontend, "loop", 0, ended) for frontend in frontends]
-            writers += [pool.submit(write, frontend, "pausing", 0.2, spent) for frontend in frontends * PAUSING_WRITERS]
-            wait_for("end of the PUT budget", is_spent, SPENDING_SECONDS_MAX, pause_seconds=0.3)
-            spent.set()
-
-            yield
-            assert not any(map(has_savings, frontends)), "a frontend has savings again"
-
-        for writer in writers:
-            writer.result()
-
-
-def budget_waits(frontend: Server) -> float:
-    return frontend.metric("carnax_frontend_put_budget_wait_seconds_sum", must_exist=True)
-
-
-def has_savings(frontend: Server) -> bool:
-    return frontend.metric("carnax_frontend_saved_puts", must_exist=True) > 0
-
 
 @contextlib.contextmanager
 def carnax(programs: pathlib.Path, store: pathlib.Path, frontends: int) -> Iterator[Carnax]:
     with running(programs, store, Plan(frontends)) as cluster:
+        cluster.wait_for_small_appends()
         yield Carnax(cluster)
 
 

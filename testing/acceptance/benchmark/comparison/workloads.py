@@ -1,7 +1,7 @@
 """The workloads. Each runs on one system, checks the stored records, and returns its figures."""
 
-import contextlib
 import dataclasses
+import functools
 import pathlib
 import re
 import sys
@@ -19,6 +19,8 @@ from traffic import Window
 RECORD_BYTES = 1_000
 BACKLOG_PARTITIONS = 6
 LARGE_BATCHES = ("batch.size=1000000", "linger.ms=50")
+# The settings with which librdkafka has as little in flight as a default Java producer.
+SMALL_BATCHES = {"batch.size": 16_384, "max.in.flight": 5}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -104,10 +106,8 @@ class PerfTest:
         topic = system.create_topic(self.partitions)
         arguments = ["--topic", topic, "--num-records", 10**9, "--record-size", RECORD_BYTES, "--throughput", -1]
         arguments += ["--producer-props", f"bootstrap.servers={system.bootstrap_servers}", *self.settings]
-        with contextlib.ExitStack() as stack:
-            with system.without_savings():
-                client = stack.enter_context(started(system, options.tool("kafka-producer-perf-test"), *arguments))
-                wait_for_first_record(system, client, topic)
+        with started(system, options.tool("kafka-producer-perf-test"), *arguments) as client:
+            wait_for_first_record(system, client, topic)
             result, _ = measure_producer(system, options, topic)
             client.running()
 
@@ -137,10 +137,8 @@ class Producers:
         else:
             command = [*java(options.jars, "Producers"), topic, self.count, self.rate, log, f"bootstrap.servers={servers}", *self.settings]
 
-        with contextlib.ExitStack() as stack:
-            with system.without_savings():
-                client = stack.enter_context(started(system, *map(str, command), with_pipes=True))
-                wait_for_first_record(system, client, topic)
+        with started(system, *map(str, command), with_pipes=True) as client:
+            wait_for_first_record(system, client, topic)
             result, window = measure_producer(system, options, topic)
             output, _ = client.running().communicate("stop\n", DEADLINE_SECONDS)
         assert output, client.failure()
@@ -157,10 +155,12 @@ class Producers:
         return result
 
 
-def consumer_perf_test(system: System, options: Options) -> Result:
+def consumer_perf_test(system: System, options: Options, fill_settings: dict[str, int] | None = None) -> Result:
     """kafka-consumer-perf-test on five times the backlog. The time excludes joining the group."""
     topic, records = system.create_topic(BACKLOG_PARTITIONS), 5 * options.backlog_bytes // RECORD_BYTES
-    fill(system, topic, records, RECORD_BYTES)
+    filling = Meter(system)
+    fill(system, topic, records, RECORD_BYTES, fill_settings)
+    written = filling.result(records * RECORD_BYTES).figures
 
     meter = Meter(system)
     arguments = ["--bootstrap-server", system.bootstrap_servers, "--topic", topic, "--messages", records, "--timeout", int(options.deadline * 1_000)]
@@ -175,6 +175,8 @@ def consumer_perf_test(system: System, options: Options) -> Result:
     result = meter.result(0, records * RECORD_BYTES, int(columns["fetch.time.ms"]) / 1_000)
     # The CPU time includes the start of the tool.
     del result.figures["cores"]
+    if "% inline" in written:
+        result.figures["% inline"] = written["% inline"]
     return result
 
 
@@ -205,12 +207,9 @@ class Streams:
         command = [*java(options.jars, "Copy"), source, destination, f"bootstrap.servers={system.bootstrap_servers}", f"application.id={source}"]
         command += [f"state.dir={system.folder}/streams", "processing.guarantee=exactly_once_v2", *self.settings]
 
-        with contextlib.ExitStack() as stack:
-            with system.without_savings():
-                client = stack.enter_context(started(system, *command))
-                wait_for("start of Streams", lambda: client.running() and "copying" in client.log.read_text(), pause_seconds=0.02)
-                meter = Meter(system)
-            result = measure_copy(meter, options, destination, backlog, self.record_bytes)
+        with started(system, *command) as client:
+            wait_for("start of Streams", lambda: client.running() and "copying" in client.log.read_text(), pause_seconds=0.02)
+            result = measure_copy(Meter(system), options, destination, backlog, self.record_bytes)
 
         if fenced := client.log.read_text().count("Detected that the thread is being fenced"):
             result.remarks.append(f"times fenced: {fenced}")
@@ -231,12 +230,9 @@ def mirror_maker(system: System, options: Options) -> Result:
     settings[f"{alias}->a.emit.heartbeats.enabled"] = "false"
     file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
 
-    with contextlib.ExitStack() as stack:
-        with system.without_savings():
-            client = stack.enter_context(started(system, options.tool("connect-mirror-maker"), file))
-            wait_for_first_record(system, client, destination)
-            meter = Meter(system)
-        return measure_copy(meter, options, destination, backlog, RECORD_BYTES)
+    with started(system, options.tool("connect-mirror-maker"), file) as client:
+        wait_for_first_record(system, client, destination)
+        return measure_copy(Meter(system), options, destination, backlog, RECORD_BYTES)
 
 
 WORKLOADS: dict[str, Workload] = {
@@ -245,6 +241,7 @@ WORKLOADS: dict[str, Workload] = {
     "librdkafka": Producers(rate=1_000, is_librdkafka=True),
     "large-batches": PerfTest(12, LARGE_BATCHES),
     "consumer": consumer_perf_test,
+    "consumer-small-batches": functools.partial(consumer_perf_test, fill_settings=SMALL_BATCHES),
     "streams": Streams(10_000),
     "streams-1kB": Streams(RECORD_BYTES, ("commit.interval.ms=1000",)),
     "mirror-maker": mirror_maker,

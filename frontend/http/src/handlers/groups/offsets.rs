@@ -142,7 +142,7 @@ async fn send_any(
     }
     // The server drops the handler of a request whose client has closed the connection.
     let request = Request { arrived, is_connected: || true, may_be_outdated: false };
-    offset_commit::commit(services, &command, &KnownOffsets::new(), &request).await
+    offset_commit::commit(services, &command, &KnownOffsets::new(), &request, std::future::pending()).await
 }
 
 /// Sends a commit with a number or with conditions for all offsets. It cannot overwrite a later commit, so it is retried

@@ -164,7 +164,13 @@ async fn take_part(
             assignment_epoch: epoch.into(),
             kafka: Some(KafkaHeartbeat { owned }),
         };
-        let known = server.services.client.idempotent_command(heartbeat).await;
+        let interrupt = async {
+            // A change of the subscription does not wait for a batch.
+            if !subscribes(request) {
+                client.contention.arises().await;
+            }
+        };
+        let known = server.services.client.heartbeat(heartbeat, interrupt).await;
         let known = known.map_err(|error| refusal(server, &error.into_problem()))?;
         if !subscribes(request) && !kept_patterns(server, caller, client, (group, member)).await?.1 {
             return Ok(known);

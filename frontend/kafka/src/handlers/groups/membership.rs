@@ -28,6 +28,7 @@ use super::member_id::{instance, known_member, new_member, sent_instance};
 use super::offered_members::OfferedMembers;
 use super::pattern_filter::LastPatterns;
 use super::{check_group, description, failure};
+use crate::contention::Contention;
 use crate::error;
 use crate::incoming::Incoming;
 use crate::server::KafkaServer;
@@ -50,6 +51,7 @@ pub(crate) struct Client<'a> {
     /// The earliest time at which the request can have arrived, by the monotonic clock.
     pub(crate) arrived: Duration,
     pub(crate) incoming: &'a Incoming,
+    pub(crate) contention: &'a Contention,
     pub(crate) offered_members: &'a OfferedMembers,
     pub(crate) last_commits: &'a LastCommits,
     pub(crate) last_patterns: &'a LastPatterns,
@@ -248,6 +250,7 @@ pub(crate) async fn sync(
 pub(crate) async fn heartbeat(
     server: &KafkaServer,
     caller: &Caller,
+    client: Client<'_>,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let Member { group, member, generation, instance } = match Member::parse(caller, &request.member) {
@@ -255,11 +258,10 @@ pub(crate) async fn heartbeat(
         Err(error) => return HeartbeatResponse { error },
     };
     let command = HeartbeatClassicGroup { group, member, instance, generation };
-    let error =
-        match server.services.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
-            Ok(_) => KafkaError::None,
-            Err(problem) => failure(server, "Heartbeat", &problem),
-        };
+    let error = match server.services.client.heartbeat(command, client.contention.arises()).await {
+        Ok(_) => KafkaError::None,
+        Err(error) => failure(server, "Heartbeat", &error.into_problem()),
+    };
     HeartbeatResponse { error }
 }
 

@@ -218,16 +218,25 @@ async fn send(
     let mut is_outdated = false;
     let mut known = client.last_commits.take(&command.group);
     let is_connected = || client.incoming.presence() == Presence::Connected;
+    let interrupt = || client.contention.arises();
     let now = || server.services.clock.monotonic();
     let may_be_outdated = command.member.is_some() && client.last_commits.may_be_outdated(now());
     let mut request = Request { arrived: client.arrived, is_connected, may_be_outdated };
     let mut offsets = std::mem::take(&mut checked.offsets).into_values();
     while offsets.len() > 0 {
         command.offsets = offsets.by_ref().take(limits::GROUP_COMMIT_OFFSETS_MAX).collect();
-        let mut result = offset_commit::commit(&server.services, &command, &known, &request).await;
+        let mut result =
+            offset_commit::commit(&server.services, &command, &known, &request, interrupt()).await;
         // This is usual when the metadata leader changes. Clients would report the error.
         if result.as_ref().is_err_and(|problem| problem.code == ErrorCode::OutcomeUnknown) {
-            result = offset_commit::commit(&server.services, &command, &KnownOffsets::new(), &request).await;
+            result = offset_commit::commit(
+                &server.services,
+                &command,
+                &KnownOffsets::new(),
+                &request,
+                interrupt(),
+            )
+            .await;
         }
         match result {
             Ok(_) => {

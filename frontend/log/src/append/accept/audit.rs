@@ -15,8 +15,9 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Accept, no_result};
 use crate::append::context::draining;
-use crate::append::submission::{Content, Sending, Submission};
+use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
+use crate::append::writer::PendingRequest;
 
 impl Accept {
     /// Appends at least one value. It needs no quota, waits for room in the queue, and also works during a shutdown.
@@ -54,7 +55,7 @@ impl Accept {
                 memory: Arc::new(memory),
                 token: None,
                 cause: Cause::current(),
-                sending: Sending::Waits,
+                request: PendingRequest::default(),
             };
             self.submissions.send(vec![submission]).await.map_err(|_| draining())?;
             result.await.unwrap_or_else(|_| Err(no_result())).map(drop)

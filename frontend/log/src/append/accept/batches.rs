@@ -17,6 +17,7 @@ use carnax_rpc::keys::KeyModulus;
 use super::timestamp::check_range;
 use super::values::check_batches;
 use crate::append::key_fit::KeyFit;
+use crate::append::writer::Batching;
 
 /// Memory of a batch besides its bytes, from its parsing to the footer of its segment.
 const BATCH_MEMORY_BYTES: usize = 400;
@@ -47,6 +48,8 @@ pub struct ValidBatches {
     pub(crate) missing_keys: Vec<i32>,
     /// The smallest timestamp of each batch.
     min_timestamps: Vec<Option<Timestamp>>,
+    /// The size of the largest batch after decompression.
+    record_bytes_max: usize,
     pub(super) has_delivery_times: bool,
     /// The hash covers only the batches of idempotent producers.
     pub(super) content: ContentHash,
@@ -82,6 +85,10 @@ impl ValidBatches {
         let memory =
             lengths.map(|length| BATCH_MEMORY_BYTES + if length < CHUNK_BYTES_MIN { length } else { 0 });
         self.growth + memory.sum::<usize>()
+    }
+
+    pub(super) fn add_to(&self, batching: &mut Batching) {
+        self.batches.iter().for_each(|batch| batching.add(batch, self.record_bytes_max));
     }
 
     /// Checks the batches against the topic configuration: size, timestamps and keys.
@@ -161,6 +168,7 @@ impl BatchReader {
             batches: Vec::new(),
             missing_keys: Vec::new(),
             min_timestamps: Vec::new(),
+            record_bytes_max: 0,
             has_delivery_times: false,
             content: ContentHash::default(),
             has_all_keys: true,
@@ -232,6 +240,7 @@ impl BatchReader {
         }
         valid.batches.push(repaired.unwrap_or(batch));
         valid.min_timestamps.push(inspection.min_timestamp);
+        valid.record_bytes_max = valid.record_bytes_max.max(inspection.bytes);
         Ok(())
     }
 }

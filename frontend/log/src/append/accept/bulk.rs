@@ -22,6 +22,7 @@ use super::deduplication::Deduplication;
 use super::{Accept, AppendRecords, AppendRequest, ROUTINGS_MAX, may_be_stale_metadata, no_result};
 use crate::append::acknowledge::Appended;
 use crate::append::submission::SubmissionGroup;
+use crate::append::writer::HttpCaller;
 
 /// Requests per segment.
 const SEGMENT_REQUESTS_MAX: usize = 1_000;
@@ -80,6 +81,7 @@ impl Accept {
                     deduplication,
                     memory: Arc::clone(memory),
                     token: Some(token.clone()),
+                    caller: HttpCaller::default(),
                 });
             }
             let mut results = Results { results: requests.iter().map(|_| None).collect(), order_keys };

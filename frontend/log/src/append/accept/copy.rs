@@ -12,8 +12,9 @@ use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Accept, no_result};
-use crate::append::submission::{Content, Sending, Submission};
+use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
+use crate::append::writer::PendingRequest;
 
 #[derive(Debug)]
 pub struct PartitionCopy {
@@ -50,7 +51,7 @@ impl Accept {
                         memory,
                         token: None,
                         cause: Cause::current(),
-                        sending: Sending::Continues,
+                        request: PendingRequest::default(),
                     });
                 }
                 results.push(async move {

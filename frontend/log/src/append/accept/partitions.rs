@@ -4,6 +4,7 @@
 //! follow in order. Outdated topic metadata is an error: the client looks up the topic again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,8 +38,9 @@ use super::{Accept, no_result};
 use crate::append::acknowledge::Appended;
 use crate::append::context::draining;
 use crate::append::key_fit::key_moduli;
-use crate::append::submission::{Content, Sending, Submission};
+use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
+use crate::append::writer::{Batching, PendingRequest, Writer};
 
 pub use crate::append::partition_append::PartitionAppend;
 
@@ -86,6 +88,8 @@ impl From<Problem> for RefusedAppend {
 pub struct SubmittedAppend {
     /// The hash of its keys and values. It has no meaning unless the producer is idempotent.
     pub content: Option<NonZeroU32>,
+    /// Whether the batches of its request would have been larger after a longer wait.
+    pub can_grow: bool,
     /// `None` if there were no records.
     result: Option<oneshot::Receiver<Result<Appended, Problem>>>,
     log_append_time: bool,
@@ -106,6 +110,16 @@ pub struct AppendedPartition {
     pub log_append_time: Option<Timestamp>,
     /// As in [`Appended`].
     pub budget_wait: Duration,
+}
+
+/// The connection that has sent a request.
+#[derive(Debug, Clone, Copy)]
+pub struct KafkaSender<'a> {
+    pub writer: &'a Writer,
+    pub address: IpAddr,
+    /// The `client.id`, which is any text.
+    pub client: &'a str,
+    pub expects_response: bool,
 }
 
 impl Accept {
@@ -136,7 +150,7 @@ impl Accept {
         appends: Vec<PartitionAppend>,
         mut memory: OwnedSemaphorePermit,
         token: Option<&'a TokenId>,
-        sending: Sending,
+        sender: KafkaSender<'a>,
     ) -> BoxFuture<'a, Vec<Result<SubmittedAppend, RefusedAppend>>> {
         Box::pin(async move {
             let (targets, results) = read_appends(appends);
@@ -146,6 +160,10 @@ impl Accept {
             {
                 return targets.iter().map(|_| Err(problem.clone().into())).collect();
             }
+
+            let mut batching = Batching::new(self.context.clock.wall());
+            results.iter().flatten().for_each(|valid| valid.add_to(&mut batching));
+            let request = self.begin_kafka_request(sender, &batching, targets.first());
 
             let memory = Arc::new(memory);
             let mut submissions = Vec::with_capacity(targets.len());
@@ -172,12 +190,13 @@ impl Accept {
                                 memory,
                                 token,
                                 cause: Cause::current(),
-                                sending,
+                                request: request.clone(),
                             });
                             Some(result)
                         }
                     },
                     content,
+                    can_grow: request.can_grow,
                     log_append_time,
                     submitted: Instant::now(),
                     metrics: Arc::clone(&self.context.metrics),
@@ -196,6 +215,19 @@ impl Accept {
             }
             submitted
         })
+    }
+
+    fn begin_kafka_request(
+        &self,
+        sender: KafkaSender<'_>,
+        batching: &Batching,
+        first: Option<&Target>,
+    ) -> PendingRequest {
+        let request = sender.writer.begin_request(batching, sender.expects_response);
+        if let Some(target) = first.filter(|_| request.is_blocked()) {
+            self.context.log_blocked_writer(&target.topic, sender.client, Some(sender.address));
+        }
+        request
     }
 
     /// Validates values with cached rules, and before a refusal with current ones: their schema may be new.

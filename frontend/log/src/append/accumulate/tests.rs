@@ -1,28 +1,8 @@
-//! Goal: a segment is closed when it is full or has waited, and not before. Method: call the policy with plain values.
+//! Goal: a closed segment has the units of each producer in the order of their sequences. Method: sort plain units.
 
 use carnax_rpc::{ProducerStamp, SequenceMode};
 
 use super::*;
-
-const SEGMENT_BYTES: u64 = 8 << 20;
-
-#[test]
-fn a_segment_is_closed_when_it_is_full_or_has_waited_and_never_while_empty() {
-    let wait = Duration::from_millis(150);
-    let fill = FillLevel { bytes: 1, units: 1, commit_bytes: 300 };
-    let decide = |fill, wait, slot_free| when_to_close(fill, SEGMENT_BYTES, wait, slot_free);
-    assert_eq!(decide(FillLevel::default(), Duration::ZERO, true), CloseDecision::Wait);
-    assert_eq!(decide(fill, wait, true), CloseDecision::After(wait));
-    assert_eq!(decide(fill, Duration::ZERO, true), CloseDecision::Now);
-    assert_eq!(decide(fill, Duration::ZERO, false), CloseDecision::Wait, "no free upload slot");
-    for full in [
-        FillLevel { bytes: SEGMENT_BYTES, ..fill },
-        FillLevel { units: limits::SEGMENT_UNITS_MAX, ..fill },
-        FillLevel { commit_bytes: limits::SEGMENT_COMMIT_BYTES_MAX, ..fill },
-    ] {
-        assert_eq!(decide(full, wait, false), CloseDecision::Now);
-    }
-}
 
 /// The original positions of units after sorting. Each unit has a producer, epoch and sequence, or `None`.
 fn sorted(units: &[Option<(&str, u32, u128)>]) -> Vec<usize> {

@@ -4,8 +4,8 @@
 use carnax_core::problem::Problem;
 
 use super::AppendPipeline;
-use super::open::SmallSegment;
 use crate::append::acknowledge::UnitAck;
+use crate::append::flush_policy::Destination;
 use crate::append::in_flight::{InFlightSegment, Stage};
 use crate::append::subjects::Subjects;
 
@@ -48,31 +48,26 @@ impl AppendPipeline {
     pub(super) fn fail_units(&mut self, acks: Vec<UnitAck>, problem: &Problem) {
         for ack in acks {
             if let Some(stamp) = &ack.producer {
-                self.sequencer.failed(stamp, problem);
+                self.held.sequencer.failed(stamp, problem);
             }
             ack.failed(problem);
         }
     }
 
     fn fail_from(&mut self, position: usize, mut failed: Failed, problem: &Problem) {
-        for segment in self.in_flight.split_off(position) {
+        for segment in self.queue.segments.split_off(position) {
             if failed.includes(&segment.subjects, segment.is_inline()) {
                 self.fail(segment, problem);
             } else {
-                self.in_flight.push_back(segment);
+                self.queue.segments.push_back(segment);
             }
         }
-        if failed.includes(self.open.subjects(), self.is_open_inline()) {
-            let next = self.new_segment();
-            let acks = std::mem::replace(&mut self.open, next).close().acks;
-            self.fail_units(acks, problem);
-        }
-        for kind in SmallSegment::ALL {
-            if failed.includes(self.small_segment(kind).subjects(), true) {
-                let acks = self.take_small(kind).close().acks;
-                self.fail_units(acks, problem);
-            }
-        }
+
+        let open = self
+            .open
+            .take_if(|subjects, destination| failed.includes(subjects, destination == Destination::Inline));
+        open.into_iter().for_each(|segment| self.fail_units(segment.acks, problem));
+
         // This takes only the groups that are queued now: later ones may have been sent after these results.
         for _ in 0..self.submissions.len() {
             let Ok(group) = self.submissions.try_recv() else { return };

@@ -7,6 +7,7 @@ use carnax_rpc::{SegmentOutcome, UnitOutcome};
 use super::AppendPipeline;
 use crate::append::acknowledge::{not_sent, outcome_unknown};
 use crate::append::counts::{count_outcome, count_usage};
+use crate::append::flush_policy::{Destination, Tariff};
 use crate::append::in_flight::{InFlightSegment, Stage};
 use crate::append::upload::{ReadySegment, Upload};
 
@@ -49,7 +50,7 @@ impl AppendPipeline {
             self.fail_all(&not_sent("failed"));
         }
         for segment in refused.into_iter().rev() {
-            self.in_flight.push_front(segment);
+            self.queue.segments.push_front(segment);
         }
     }
 
@@ -62,10 +63,10 @@ impl AppendPipeline {
         if problem.code == ErrorCode::UploadRequired {
             tracing::debug!(%problem, "segment not stored by the metadata nodes, uploading it");
             self.context.metrics.inline.refused.inc();
-            self.inline.refused(self.started.elapsed());
+            self.open.policy.inline_refused(self.now());
         }
         if ready.inline {
-            self.schedule.closed(self.started.elapsed(), ready.object.payload.length());
+            self.open.policy.pay_upload(self.now(), Tariff::Shared, ready.object.payload.length());
         }
         Stage::Waiting(Upload::Again(ready.object))
     }
@@ -80,11 +81,13 @@ impl AppendPipeline {
             count_usage(&self.context.usage, &object.units, &segment.acks, &outcomes);
             if *inline {
                 metrics.inline.bytes.inc_by(bytes);
-                self.inline.accepted();
-            } else {
-                let appends = segment.acks.iter().map(|ack| ack.requests.len()).sum();
-                self.schedule.committed(self.started.elapsed(), self.commit_started.elapsed(), appends);
+                self.open.policy.inline_accepted();
             }
+
+            let destination = if *inline { Destination::Inline } else { Destination::ObjectStore };
+            let requests = segment.acks.iter().flat_map(|ack| &ack.requests);
+            let successors = requests.filter(|waiting| waiting.request.has_successor()).count();
+            self.open.policy.expect_successors(self.now(), destination, successors);
         }
         let mut outcomes = outcomes.into_iter();
         let mut released = Vec::new();
@@ -95,10 +98,10 @@ impl AppendPipeline {
             };
             count_outcome(&outcome, &ack, metrics);
             if let Some(stamp) = &ack.producer {
-                released.extend(self.sequencer.decided(stamp, &outcome));
+                released.extend(self.held.sequencer.decided(stamp, &outcome));
             }
             ack.decided(outcome);
         }
-        released.into_iter().for_each(|submission| self.accumulate(submission));
+        self.accumulate_each(released);
     }
 }

@@ -5,17 +5,17 @@
 
 use std::sync::Arc;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_rpc::{FetchFrom, FetchPlan};
-use futures::future::Shared;
+use carnax_rpc::{FetchFrom, FetchPlan, SliceRef};
 use futures::{FutureExt, StreamExt};
 
 use super::window::Window;
-use super::{MISSING_OBJECTS_MAX, SliceRead, is_read_whole, slices_to_read};
-use crate::fetch::failure::{ReadFailure, lost_object};
+use super::{SliceRead, SliceSource, is_read_whole, slices_to_read, split_at_records};
+use crate::fetch::failure::{MissingSlices, ReadFailure, lost_object};
 use crate::fetch::target::Target;
 use crate::fetch::{CONCURRENT_PARTITIONS, Fetch, FetchRequest, Fetched};
-use crate::read_cache::{CachedObject, ReadFuture, WantedRange};
+use crate::read_cache::{CachedObject, WantedRange};
 
 /// The least that is read at once in search of the end of a hole, which can consist of many empty batches.
 const HOLE_READ_BYTES_MIN: u64 = 64 * 1024;
@@ -36,9 +36,12 @@ impl Fetch {
     }
 
     async fn read_shares(&self, targets: &[Target], window: &Window<'_>) -> Vec<Result<Fetched, Problem>> {
+        let (ranges, inline) = wanted_slices(targets, window);
+        let _inline_calls = self.cache.prepare_inline_reads(&self.client, &inline);
+
         // A limit for each fetch keeps its GETs from all queuing ahead of those of other fetches. If one fails, the
         // partition that needs it gets the error or tries again.
-        let gets = futures::stream::iter(self.gets_for(targets, window));
+        let gets = futures::stream::iter(self.cache.read_grouped(&ranges, window.kind()));
         let gets = gets.buffer_unordered(self.settings.lagging_reads_max).count().boxed();
 
         let mut reads = Vec::with_capacity(targets.len());
@@ -63,34 +66,6 @@ impl Fetch {
         reads.await
     }
 
-    /// Creates the GETs for the slices that will be read as a whole.
-    fn gets_for(&self, targets: &[Target], window: &Window<'_>) -> Vec<Shared<ReadFuture>> {
-        let mut wanted = Vec::new();
-        for (target, share) in targets.iter().zip(&window.shares) {
-            let (Ok(plan), Some(share)) = (target.plan(), *share) else { continue };
-            if plan.slices.is_empty() {
-                continue;
-            }
-
-            let reader = window.reader(target, plan, share);
-            for slice in slices_to_read(plan, share, reader) {
-                if plan.inline_bytes(slice).is_none() && is_read_whole(slice, plan.start, share) {
-                    let expected = reader.expected_in(slice).filter(|expected| *expected != slice.bytes);
-                    wanted.push(WantedRange {
-                        object: CachedObject::of(slice),
-                        range: slice.bytes,
-                        expected,
-                        is_exact: reader.is_exact_in(slice),
-                    });
-                }
-                if slice.end_offset.since(plan.start) >= u64::from(target.request.max_records) {
-                    break;
-                }
-            }
-        }
-        self.cache.read_grouped(&wanted, window.kind())
-    }
-
     async fn read_share(
         &self,
         target: &Target,
@@ -101,7 +76,7 @@ impl Fetch {
         let mut request = FetchRequest { max_bytes: share, ..target.request.clone() };
         let mut topic = Arc::clone(&target.topic);
         let mut new_plan = None;
-        let mut missing = Vec::new();
+        let mut missing = MissingSlices::default();
 
         loop {
             let plan = new_plan.as_ref().unwrap_or(plan);
@@ -118,22 +93,51 @@ impl Fetch {
                     request.from = FetchFrom::Offset(read.next_offset);
                     request.max_bytes = share.max(HOLE_READ_BYTES_MIN);
                 }
-                // The object was merged or deleted after the plan was made, so a new plan refers to another one. This
-                // can happen to a slow reader several times. If the same object is missing again, it is lost.
-                Err(ReadFailure::Missing(error))
-                    if missing.len() < MISSING_OBJECTS_MAX && !missing.contains(&error.to_string()) =>
-                {
-                    tracing::debug!(%error, "planned object not found, planning again");
-                    missing.push(error.to_string());
-                }
+                Err(ReadFailure::Missing(error)) if missing.needs_new_plan(&error) => {}
                 // A read fails only before its first batch, so a reader can continue after the first slice.
-                Err(ReadFailure::Missing(error)) if missing.contains(&error.to_string()) => {
+                Err(ReadFailure::Missing(error)) if missing.contains(&error) => {
                     let next_offset = plan.slices.first().map(|slice| slice.end_offset);
                     return Err(lost_object(error, request.partition, next_offset));
                 }
                 Err(failure) => return Err(failure.into_problem()),
             }
-            new_plan = Some(self.plan(&request, &mut topic).await?);
+
+            new_plan = Some(match self.plan(&request, &mut topic).await {
+                Err(problem) if problem.code == ErrorCode::OffsetBelowLogStart && target.accepts_trims => {
+                    request.from = FetchFrom::Earliest;
+                    self.plan(&request, &mut topic).await?
+                }
+                planned => planned?,
+            });
         }
     }
+}
+
+/// The slices that will be read as a whole: their ranges in the object store, and the inline ones without attached bytes.
+fn wanted_slices(targets: &[Target], window: &Window<'_>) -> (Vec<WantedRange>, Vec<SliceRef>) {
+    let mut ranges = Vec::new();
+    let mut inline = Vec::new();
+    for (target, share) in targets.iter().zip(&window.shares) {
+        let (Ok(plan), Some(share)) = (target.plan(), *share) else { continue };
+        if plan.slices.is_empty() {
+            continue;
+        }
+
+        let reader = window.reader(target, plan, share);
+        let (slices, _) =
+            split_at_records(slices_to_read(plan, share, reader), plan.start, target.request.max_records);
+        for slice in slices {
+            let source = SliceSource::new(plan, slice);
+            inline.extend(source.inline_request(target.on()));
+            if source.inline.is_none() && is_read_whole(slice, plan.start, share) {
+                ranges.push(WantedRange {
+                    object: CachedObject::of(slice),
+                    range: slice.bytes,
+                    expected: reader.expected_in(slice).filter(|expected| *expected != slice.bytes),
+                    is_exact: reader.is_exact_in(slice),
+                });
+            }
+        }
+    }
+    (ranges, inline)
 }

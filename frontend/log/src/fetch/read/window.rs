@@ -249,7 +249,7 @@ impl<'a> Window<'a> {
             }
 
             bytes += taken;
-            if plan.inline_bytes(slice).is_some() || reader.is_exact_in(slice) {
+            if plan.inline_slice(slice).is_some() || reader.is_exact_in(slice) {
                 continue;
             }
 

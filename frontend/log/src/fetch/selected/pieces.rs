@@ -6,7 +6,7 @@ use std::sync::Arc;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
 use carnax_core::segment::{Footer, LocatedBatch, SegmentError};
-use carnax_rpc::{FetchPlan, PlannedSlice};
+use carnax_rpc::{FetchPlan, PlannedSlice, SliceRef};
 use futures::StreamExt;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ use crate::fetch::read::{
     FooterFailure, SliceRead, SliceSource, append_time, extract, split_where, unusable,
 };
 use crate::fetch::read_ahead::Reader;
-use crate::read_cache::{BLOCK_BYTES, BatchIndex, Buffers, CachedObject, ReaderKind};
+use crate::read_cache::{BLOCK_BYTES, BatchIndex, CachedObject, ReaderKind};
 
 /// A slice up to this size is read as a whole, which saves the GET of its footer.
 const SMALL_SLICE_BYTES: u64 = 32 * 1024;
@@ -56,6 +56,12 @@ pub(super) struct Stored<'a> {
 impl Piece<'_> {
     pub(super) fn bytes(&self) -> u64 {
         if let Content::Stored(stored) = &self.content { stored.bytes().length } else { 0 }
+    }
+
+    /// What to request from the metadata nodes unless it is cached.
+    pub(super) fn inline_request(&self, partitions: &[Planned]) -> Option<SliceRef> {
+        let Content::Stored(Stored { plan, slice, .. }) = &self.content else { return None };
+        SliceSource::new(plan, slice).inline_request(partitions[self.partition].selection.on)
     }
 }
 
@@ -164,7 +170,7 @@ impl Fetch {
         plan: &FetchPlan,
         slice: &PlannedSlice,
     ) -> bool {
-        if slice.bytes.length <= SMALL_SLICE_BYTES || plan.inline_bytes(slice).is_some() {
+        if slice.bytes.length <= SMALL_SLICE_BYTES || plan.inline_slice(slice).is_some() {
             return true;
         }
         let is_mostly_selected =
@@ -211,8 +217,8 @@ impl Fetch {
         };
         let (selection, Stored { plan, slice, batches, divided }) = (&planned.selection, stored);
         let (range, reader) = (stored.bytes(), self.reader_of(selection, &piece.offsets, plan));
-        let bytes = match plan.inline_bytes(slice) {
-            Some(inline) => Buffers::from_iter([inline.clone()]),
+        let bytes = match plan.inline_slice(slice) {
+            Some(inline) => self.read_inline(selection.on, slice, inline).await?,
             None if self.cache.has(CachedObject::of(slice), range) => {
                 self.cache.read_exact(CachedObject::of(slice), range, reader.kind).await?
             }
@@ -241,7 +247,7 @@ impl Fetch {
             Some(read) => read,
             // The footer shows which batches of a damaged slice are intact.
             None => {
-                let source = SliceSource::of(plan, slice);
+                let source = SliceSource::new(plan, slice);
                 Box::pin(self.read_slice(source, selection.on, from, u64::MAX, None, reader)).await?
             }
         };

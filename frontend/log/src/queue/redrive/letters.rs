@@ -21,6 +21,7 @@ use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement};
 
 use super::{Fate, Redrive};
+use crate::append::HttpCaller;
 use crate::append::accept::atomic::{AtomicAppend, check_unrouted};
 use crate::append::accept::deduplication::Deduplication;
 use crate::append::accept::{AppendRecords, AppendRequest};
@@ -130,6 +131,7 @@ impl LetterRedrive<'_> {
             accept.context.settings.append_memory_bytes,
         )?;
         let request = AppendRequest {
+            caller: HttpCaller::default(),
             records: AppendRecords::Atomic(Box::new(append)),
             deduplication: Deduplication::None,
             memory: Arc::new(memory),

@@ -53,7 +53,7 @@ async fn a_topic_that_was_just_deleted_does_not_affect_the_others() {
     assert_eq!(errors(&mut kafka, 9, &request).await, [0, 3]);
 }
 
-async fn connect_as(frontend: &Frontend, software: &str) -> KafkaClient {
+pub(super) async fn connect_as(frontend: &Frontend, software: &str) -> KafkaClient {
     let mut kafka = KafkaClient::connect(frontend).await;
     let request = ApiVersionsRequest::default().with_client_software_name(text(software));
     assert_eq!(kafka.call(3, &request.with_client_software_version(text("2.16.0"))).await.error_code, 0);

@@ -13,6 +13,7 @@ use super::claims::Claims;
 use super::round::{self, RoundSegments};
 use super::run::{Run, bytes_of, waits_for_compaction};
 use crate::State;
+use crate::answer::agenda::Agenda;
 use crate::log::segment::{Segment, SegmentNumber};
 use crate::maintenance::merge::final_bytes;
 
@@ -96,7 +97,14 @@ impl GrowingRound {
 
     /// Adds the new segments, and returns whether the round is complete. If memory is scarce, it waits for no further
     /// segments, but takes those that exist: short rounds would make a backlog grow faster.
-    pub(super) fn grow(&mut self, state: &State, claims: &Claims, plan_bytes: u64, now: Timestamp) -> bool {
+    pub(super) fn grow(
+        &mut self,
+        state: &State,
+        agenda: &mut Agenda,
+        claims: &Claims,
+        plan_bytes: u64,
+        now: Timestamp,
+    ) -> bool {
         let merge_bytes = state.settings.typed.merge_bytes;
         for (number, segment) in segments_from(state, self.end()) {
             if segment.append_time > self.deadline || self.segments.slices >= SLICES_MAX {
@@ -105,7 +113,7 @@ impl GrowingRound {
             self.segments.push(number, segment);
             self.bytes += u64::from(segment.size);
             if self.bytes - self.counted_bytes >= merge_bytes.max(self.counted_bytes / STEP_FRACTION) {
-                self.count(state, claims, now);
+                self.count(state, agenda, claims, now);
                 if self.is_mostly_final(state)
                     || self.mean_slices() * merge_bytes >= PARTITION_SLICES_MAX * plan_bytes
                 {
@@ -118,13 +126,19 @@ impl GrowingRound {
 
     /// The runs of the complete round. Fewer than `merge.slices` slices are left to the policy for single partitions. So
     /// are large slices that the round would not make final, since that policy rewrites them only once.
-    pub(super) fn into_runs<'a>(mut self, state: &'a State, claims: &Claims, now: Timestamp) -> Vec<Run<'a>> {
-        self.count(state, claims, now);
+    pub(super) fn into_runs<'a>(
+        mut self,
+        state: &'a State,
+        agenda: &mut Agenda,
+        claims: &Claims,
+        now: Timestamp,
+    ) -> Vec<Run<'a>> {
+        self.count(state, agenda, claims, now);
         if !self.is_mostly_final(state) && !round::are_small(self.segments.slices, self.bytes) {
             self.segments.keep_small_slices(state);
         }
         let mut runs = Vec::new();
-        for candidate in self.segments.partitions(state) {
+        for candidate in self.segments.partitions(state, agenda) {
             if !waits_for_compaction(state, candidate, now) {
                 let (slices, _) = self.segments.slices_of(state, candidate, Offset::ZERO, claims, now);
                 runs.extend(Run::divide_wide(state, candidate, &slices));
@@ -134,9 +148,9 @@ impl GrowingRound {
     }
 
     /// Counts the slices that were added since the last call.
-    fn count(&mut self, state: &State, claims: &Claims, now: Timestamp) {
+    fn count(&mut self, state: &State, agenda: &mut Agenda, claims: &Claims, now: Timestamp) {
         self.counted_bytes = self.bytes;
-        for candidate in self.segments.partitions(state) {
+        for candidate in self.segments.partitions(state, agenda) {
             let empty = Count { slices: 0, bytes: 0, next: Offset::ZERO };
             let count = self.partitions.entry(candidate.on).or_insert(empty);
             let (slices, next) = self.segments.slices_of(state, candidate, count.next, claims, now);

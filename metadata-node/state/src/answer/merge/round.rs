@@ -16,7 +16,7 @@ use super::claims::Claims;
 use super::expiry::first_lasting;
 use super::run::{Run, waits_for_compaction};
 use crate::State;
-use crate::answer::partitions::partitions_from;
+use crate::answer::agenda::Agenda;
 use crate::log::partition::Slice;
 use crate::log::segment::{Segment, SegmentNumber};
 use crate::log::topic::PartitionRef;
@@ -123,10 +123,12 @@ impl RoundSegments {
     }
 
     /// The partitions that may have slices in the segments: the slices after an appended one were all written later.
-    pub(super) fn partitions<'a>(&self, state: &'a State) -> impl Iterator<Item = PartitionRef<'a>> {
-        partitions_from(state, None).filter(|candidate| {
-            candidate.partition.slices.last().is_some_and(|last| last.segment >= self.start())
-        })
+    pub(super) fn partitions<'a>(
+        &self,
+        state: &'a State,
+        agenda: &mut Agenda,
+    ) -> impl Iterator<Item = PartitionRef<'a>> {
+        agenda.written_from(state, self.start())
     }
 
     /// The slices of a partition in the segments from an offset on, except those that expire soon or are in another plan;
@@ -163,12 +165,18 @@ impl RoundSegments {
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn of(state: &'a State, segments: &RoundSegments, claims: &Claims, now: Timestamp) -> Self {
+    pub(super) fn of(
+        state: &'a State,
+        agenda: &mut Agenda,
+        segments: &RoundSegments,
+        claims: &Claims,
+        now: Timestamp,
+    ) -> Self {
         let mut round = Self { runs: Vec::new(), end: segments.end, is_full: segments.is_full };
         if segments.slices < state.settings.typed.merge_slices {
             return round;
         }
-        for candidate in segments.partitions(state) {
+        for candidate in segments.partitions(state, agenda) {
             if !waits_for_compaction(state, candidate, now) {
                 let (slices, _) = segments.slices_of(state, candidate, Offset::ZERO, claims, now);
                 round.runs.extend(Run::divide(state, candidate, &slices));
@@ -185,6 +193,11 @@ impl<'a> Round<'a> {
 
     pub(super) fn has_due_partition(&self, state: &State) -> bool {
         self.runs.chunk_by(|a, b| a.on == b.on).any(|runs| has_enough_slices(state, runs))
+    }
+
+    /// Whether the round has all slices of its segments. Otherwise, the passing of time or the end of a plan can add some.
+    pub(super) fn has_all_slices(&self, segments: &RoundSegments) -> bool {
+        self.runs.iter().map(|run| run.slices.len() as u64).sum::<u64>() == segments.slices
     }
 
     /// Ends the round at an earlier segment if one object cannot hold its runs.

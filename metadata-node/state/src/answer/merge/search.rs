@@ -8,6 +8,7 @@ use carnax_core::limits;
 use carnax_core::time::Timestamp;
 
 use super::claims::Claims;
+use super::earliest::{WINDOW_SLICES, is_final};
 use super::expiry::first_lasting;
 use super::run::{Prefix, Run, waits_for_compaction};
 use super::waiting::WaitingRuns;
@@ -21,9 +22,6 @@ use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::PartitionRef;
 use crate::maintenance::merge::{Policy, final_bytes};
-
-/// Number of slices, starting at the first small one, that are searched for a run.
-const WINDOW_SLICES: usize = 2 * limits::MERGE_PART_SLICES_MAX;
 
 pub(in crate::answer) struct RunSearch<'a, 'c> {
     pub(super) state: &'a State,
@@ -89,7 +87,7 @@ impl<'a> RunSearch<'a, '_> {
         let window = self.window(candidate, first);
         let lifetimes = LazyCell::new(|| Lifetimes::of(state, candidate, &window));
         let is_taken = self.taken_of(on);
-        let available = window.split(|slice| is_taken(slice) || self.is_final(on, slice));
+        let available = window.split(|slice| is_taken(slice) || is_final(state, on, slice));
         for mut rest in available.flat_map(|slices| slices.chunk_by(|a, b| partition.can_join(a, b))) {
             while policy.may_be_enough(rest) {
                 let mut types = CommonTimestampType::default();
@@ -119,13 +117,6 @@ impl<'a> RunSearch<'a, '_> {
             ControlFlow::Continue(())
         });
         window
-    }
-
-    /// Whether a slice is not merged again. A lower `merge.bytes` lowers this size for the results of merges.
-    fn is_final(&self, on: TopicPartition, slice: &Slice) -> bool {
-        !slice.is_small()
-            || u64::from(slice.length) >= final_bytes(&self.state.settings.typed)
-                && page::has_own_object(self.state, on, slice)
     }
 
     /// A run is final only if its shortest prefix is. Otherwise it shares its plan, even if merges are behind: a long run

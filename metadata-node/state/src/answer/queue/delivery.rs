@@ -10,9 +10,9 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{
-    DeadLetters, DeadRange, DeadReason, FetchFrom, JobIds, LeaseId, LeaseRef, LeasedRange, MessageRange,
-    MessagesReceived, MessagesSettled, PlanFetch, QueueOrder, RETURNED_LEASES_MAX, ReadableRange,
-    ReceiveMessages, ReturnLeases, SettleAction, SettleMessages, Settlement, TopicRef,
+    DeadLetters, DeadRange, DeadReason, FetchFrom, FetchPlan, JobIds, LeaseId, LeaseRef, LeasedRange,
+    MessageRange, MessagesReceived, MessagesSettled, PlanFetch, QueueOrder, RETURNED_LEASES_MAX,
+    ReadableRange, ReceiveMessages, ReturnLeases, SettleAction, SettleMessages, Settlement, TopicRef,
 };
 
 use super::schedule;
@@ -20,7 +20,7 @@ use crate::State;
 use crate::answer::plan_fetch;
 use crate::queue::{CopyKind, Extent, Outlook, Queue, Room, Scope, check_receive, partition_of};
 
-/// A reply gets no further plans when they have this many inline bytes.
+/// A reply gets no further plans when this many inline bytes are attached to them.
 const INLINE_BYTES_MAX: usize = 4 * limits::PLAN_INLINE_BYTES_MAX;
 /// When a long poll asks a sweeping queue again, in milliseconds.
 const SWEEPING_POLL_MS: u64 = 100;
@@ -313,8 +313,7 @@ impl Planner<'_> {
             takes_inline: true,
         };
         let plan = plan_fetch(self.state, &request).ok();
-        self.inline_bytes +=
-            plan.iter().flat_map(|plan| &plan.inline).map(|slice| slice.bytes.len()).sum::<usize>();
+        self.inline_bytes += plan.as_ref().map_or(0, FetchPlan::attached_bytes);
         Some(ReadableRange { topic, range, plan })
     }
 }

@@ -43,7 +43,8 @@ fn segments_of_128_kib_are_stored_from_level_12_on() {
     let bytes = snapshot_bytes(&fixture.cluster.state);
     fixture.cluster.state = read_snapshot(&bytes).unwrap();
     let plan = fixture.cluster.plan("q", 0, FetchFrom::Earliest).unwrap();
-    let lengths: Vec<usize> = plan.inline.iter().map(|slice| slice.bytes.len()).collect();
+    let lengths: Vec<usize> =
+        plan.inline.iter().flat_map(|slice| &slice.bytes).map(|bytes| bytes.len()).collect();
     assert_eq!(lengths, vec![size; limits::PLAN_INLINE_BYTES_MAX / size]);
     fixture.flush();
 }

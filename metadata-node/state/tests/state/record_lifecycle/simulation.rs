@@ -219,7 +219,7 @@ impl LogSimulation {
         let (topic, index) = topic_of(partition);
         let plan = self.cluster.plan(topic, index, from)?;
         for slice in &plan.slices {
-            assert_eq!(plan.inline_bytes(slice), self.bucket.inline_bytes(slice).as_ref());
+            assert_eq!(self.cluster.inline_bytes(&plan, index, slice), self.bucket.inline_bytes(slice));
         }
         Ok(plan)
     }

@@ -76,7 +76,8 @@ async fn take_part(
 ) -> Result<MemberAssignment, Refusal> {
     let metadata = &server.services.client;
     let Some(names) = &request.subscribed_topic_names else {
-        let assigned = metadata.idempotent_command(HeartbeatQueue { queue, member, epoch }).await;
+        let assigned =
+            metadata.heartbeat(HeartbeatQueue { queue, member, epoch }, client.contention.arises()).await;
         return assigned.map_err(|error| refusal(server, error));
     };
     // No topic can have an invalid name, so it selects none.

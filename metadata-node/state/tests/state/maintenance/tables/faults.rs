@@ -17,7 +17,9 @@ fn commit(fixture: &mut Fixture, fault: Option<TableFault>) -> Timestamp {
 fn concern(fixture: &Fixture) -> Option<(Work, Timestamp)> {
     let state = &fixture.cluster.state;
     let due = DueWork::find(state, state.log_time(), fixture.archived);
-    let mut pending = answer::pending_work(state, &due, state.log_time(), LogIndex(0)).into_iter();
+    let mut pending =
+        answer::pending_work(state, &mut answer::Agenda::default(), &due, state.log_time(), LogIndex(0))
+            .into_iter();
     let found = pending.find(|item| item.work == Work::StoppedTable)?;
     Some((found.work, found.since?))
 }

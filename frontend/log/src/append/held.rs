@@ -7,23 +7,41 @@ use std::time::Duration;
 
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_rpc::{DescribeProducer, ProducerDescription, ProducerStamp};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
-use super::AppendPipeline;
-use crate::append::submission::{Content, Submission};
+use super::context::AppendContext;
+use super::sequence::Sequencer;
+use super::submission::{Content, Submission};
 
 /// Delay before the next query for a preceding request.
 const QUERY_INTERVAL: Duration = Duration::from_millis(20);
 
-impl AppendPipeline {
-    /// Adds a submission to the open segment, or holds it if it arrived before its producer's preceding one.
-    pub(super) fn accept(&mut self, submission: Submission) {
+/// The held submissions. Each method returns those that it releases, in order.
+pub(super) struct HeldSubmissions {
+    context: Arc<AppendContext>,
+    pub(super) sequencer: Sequencer<Submission>,
+    /// Queries for predecessors that may have gone to other frontends. `None`: not stored in time.
+    predecessors: FuturesUnordered<BoxFuture<'static, Option<ProducerStamp>>>,
+}
+
+impl HeldSubmissions {
+    pub(super) fn new(context: Arc<AppendContext>) -> Self {
+        let sequencer = Sequencer::new(context.settings.sequence_hold);
+        Self { context, sequencer, predecessors: FuturesUnordered::new() }
+    }
+
+    /// Holds a submission if it arrived before its producer's preceding one.
+    pub(super) fn arrive(&mut self, submission: Submission, now: Duration) -> Vec<Submission> {
         let stamp = match &submission.content {
             Content::Unit(unit) => unit.commit.producer.clone(),
             Content::Shared(_) => None,
         };
-        let Some(stamp) = stamp else { return self.accumulate(submission) };
-        let released = self.sequencer.arrive(&stamp, submission, self.started.elapsed());
+        let Some(stamp) = stamp else { return vec![submission] };
+
+        let released = self.sequencer.arrive(&stamp, submission, now);
         if released.is_empty() {
             self.context.metrics.sequence_holds.inc();
             let context = Arc::clone(&self.context);
@@ -33,25 +51,22 @@ impl AppendPipeline {
                 Some(ProducerStamp { sequence: stamp.sequence.saturating_sub(1), ..stamp })
             }));
         }
-        released.into_iter().for_each(|submission| self.accumulate(submission));
+        released
     }
 
-    /// Accumulates the submissions that were held until a request was stored.
-    pub(super) fn on_predecessor(&mut self, stored: Option<ProducerStamp>) {
-        let released = stored.map_or_else(Vec::new, |stamp| self.sequencer.stored(&stamp));
-        released.into_iter().for_each(|submission| self.accumulate(submission));
+    /// Waits until a query for a predecessor ends; `None` if there is no query. Dropping the future loses nothing.
+    pub(super) async fn next_released(&mut self) -> Option<Vec<Submission>> {
+        let stored = self.predecessors.next().await?;
+        Some(stored.map_or_else(Vec::new, |stamp| self.sequencer.stored(&stamp)))
     }
 
-    /// Accumulates held submissions whose deadline has passed. Returns the time until the next deadline.
-    pub(super) fn release_expired(&mut self) -> Option<Duration> {
-        let now = self.started.elapsed();
-        let released =
-            if self.input_closed { self.sequencer.release_all() } else { self.sequencer.expire(now) };
-        released.into_iter().for_each(|submission| self.accumulate(submission));
+    /// Releases the submissions whose deadline has passed, or all of them with `is_last`.
+    pub(super) fn release_expired(&mut self, now: Duration, is_last: bool) -> Vec<Submission> {
+        let released = if is_last { self.sequencer.release_all() } else { self.sequencer.expire(now) };
         if self.sequencer.is_empty() && !self.predecessors.is_empty() {
             self.predecessors.clear();
         }
-        self.sequencer.next_deadline().map(|deadline| deadline.saturating_sub(now))
+        released
     }
 }
 
