@@ -92,6 +92,9 @@ DIFFERENCES: dict[str, list[Scenario | Recorded | Wire]] = {
     # Groups and offsets
     "The name of a group": [Recorded("Groups are part of the replicated state")],
     "Session timeouts can be": [lost_requests, Recorded("Sessions can be as short"), Recorded("The frontend answers the first JoinGroup")],
+    "A heartbeat or an offset commit that repeats": [
+        Wire("consumer_groups/idle", "a_heartbeat_waits_only_if_it_is_infrequent_and_half_of_its_session_remains")
+    ],
     "The leader epoch of an offset": [holes, Recorded("The leader epoch of an offset"), Recorded("A negative offset")],
     "DescribeGroups also describes": [Recorded("DescribeGroups also describes"), Recorded("The previous member id of a leader")],
     "With `group.protocol=consumer`, an earlier epoch": [
