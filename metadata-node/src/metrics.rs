@@ -52,6 +52,8 @@ carnax_platform::metrics! {
         heartbeats: IntCounterVec("carnax_metadata_heartbeats_total", ["result"]);
         /// Group members removed by this leader because their sessions expired.
         members_expelled: IntCounter("carnax_metadata_members_expelled_total");
+        /// Unused groups that were removed with their offsets to make room.
+        groups_evicted: IntCounter("carnax_metadata_groups_evicted_total");
         /// Time since a quorum last confirmed the clock of group sessions; 0 without members.
         session_tick_age: IntGauge("carnax_metadata_session_tick_age_milliseconds");
         wakeups: WakeupMetrics();

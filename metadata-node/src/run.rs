@@ -40,8 +40,8 @@ use crate::tasks::incarnation_check::IncarnationCheck;
 use crate::tasks::key_keeper::KeyKeeper;
 use crate::tasks::start_check::{self, Attempt, StartCheck};
 use crate::tasks::{
-    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, hand_over, page_in,
-    queue_losses, queue_wakeups, retention, transactions, upgrade, usage_reporter,
+    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, group_evictions,
+    hand_over, page_in, queue_losses, queue_wakeups, retention, transactions, upgrade, usage_reporter,
 };
 use crate::tls;
 
@@ -363,6 +363,7 @@ async fn serve(
         page_in::run(handle.clone(), node.store, stop.clone()).boxed(),
         node.flush.run(stop.clone()).boxed(),
         expire_leases::run(handle.clone(), stop.clone()).boxed(),
+        group_evictions::run(handle.clone(), stop.clone()).boxed(),
         queue_losses::run(handle.clone(), stop.clone()).boxed(),
         queue_wakeups::run(handle.clone(), Arc::clone(&node.queues), stop.clone()).boxed(),
         announce::run(handle.clone(), node.queues, stop.clone()).boxed(),

@@ -1,6 +1,7 @@
 //! The frontends that serve Kafka clients, and those that work.
 
 use carnax_core::problem::Problem;
+use carnax_metadata_state::answer;
 use carnax_rpc::{
     BrokersChanged, ExchangeNotices, FrontendList, FrontendNotices, FrontendReported, ListFrontends,
     ReportFrontend, WatchBrokers,
@@ -66,7 +67,8 @@ impl Handle {
     /// Returns the notices for the operator.
     pub(crate) async fn notices(&self, _: ExchangeNotices) -> Result<FrontendNotices, Problem> {
         self.counted(self.live_term())?;
-        let notices = self.pause_notice().into_iter().chain(self.upgrade_notice()).collect();
+        let evictions = answer::group_evictions(&self.raft().state().state).notice(self.log_time());
+        let notices = self.pause_notice().into_iter().chain(self.upgrade_notice()).chain(evictions).collect();
         Ok(FrontendNotices { notices })
     }
 

@@ -13,7 +13,7 @@ pub(crate) const SERIES_MAX: usize = 10_000;
 
 carnax_platform::metrics! {
     pub(crate) struct LagMetrics {
-        /// Records that a consumer group has not read yet. Measured while leading.
+        /// Upper bound of the records that a consumer group has not read yet. Measured while leading.
         records: IntGaugeVec("carnax_metadata_group_lag_records", ["group", "topic", "partition"]);
         /// Partitions without a series for their lag, because there are too many. Measured while leading.
         omitted: IntGauge("carnax_metadata_group_lag_omitted");

@@ -65,8 +65,8 @@ pub use group::classic::{
 };
 pub use group::lag::{LargestLags, PartitionLag, largest_lags};
 pub use group::{
-    PendingRelease, Session, describe_group, describe_patterns, is_member_current, list_groups,
-    member_assignment, must_confirm, pending_releases, sessions,
+    PendingRelease, Session, describe_group, describe_patterns, group_evictions, is_member_current,
+    list_groups, member_assignment, must_confirm, pending_releases, sessions,
 };
 pub use inline::{accepts_inline, inline_mark, is_archive_urgent, needs_leader_memory, new_inline_mark};
 pub use job::{find_dead, find_orphan_tables, find_orphans, pending_erasure};
@@ -101,6 +101,8 @@ pub use unexpired::find_unexpired;
 pub use usage::{describe_inline_usage, describe_usage, has_usage_report, monthly_traffic};
 pub use wakeup::{Announcement, announcement, has_wakeups, is_wakeup_stopped, list_wakeups, wakeups};
 pub use work::{Pending, Work};
+
+pub use crate::group::{EvictedGroup, GroupEvictions};
 
 use crate::State;
 use crate::command::{Outcome, Reply};

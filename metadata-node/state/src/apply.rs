@@ -12,9 +12,11 @@ mod commit;
 mod erasure;
 mod fence;
 mod group;
+mod group_eviction;
 mod inline;
 mod kafka_batch;
 mod key_erasure;
+mod letter_erasure;
 mod limit_share;
 mod message_group;
 mod mirror;
@@ -75,6 +77,7 @@ pub fn due(state: &State, now: Timestamp) -> bool {
         || state.kafka_producers.due(settings.kafka_producer_window, now)
         || state.transactions.due(settings.transactional_id_window, now)
         || state.groups.due(state.deletion_time(now), settings.group_retention)
+        || state.is_group_eviction_due(now)
 }
 
 impl State {

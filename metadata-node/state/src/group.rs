@@ -25,7 +25,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{TopicId, TopicPartition};
@@ -36,12 +35,13 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::{Assignor, ClassicPhase, DeletedGroup, GroupPhase};
 use imbl::{OrdMap, OrdSet};
 
-use crate::budget::Budget;
 use crate::group_limits::at_most;
 use crate::queue::{Queues, name_in_use};
 
 mod assign;
 mod classic;
+mod evictions;
+mod expiry;
 mod interest;
 mod kafka_member;
 mod member;
@@ -54,6 +54,8 @@ mod unread;
 
 pub use classic::MEMBER_EPOCH;
 pub(crate) use classic::{ClassicGroup, ClassicMember, JoinProgress};
+pub use evictions::{EvictedGroup, GroupEvictions};
+pub(crate) use expiry::ExpiryRound;
 pub(crate) use interest::Interest;
 pub(crate) use member::{KafkaMember, Member, Subscription, by_topic};
 pub(crate) use members::must_confirm;
@@ -103,6 +105,9 @@ pub(crate) struct Groups {
     pub(crate) classic_bytes: u64,
     /// The groups without members, in the order of their `last_active`.
     pub(crate) empty: OrdSet<(Timestamp, GroupName)>,
+    /// The progress of expiry in `empty`; none until it has kept a group.
+    pub(crate) expiry_round: Option<ExpiryRound>,
+    pub(crate) evictions: GroupEvictions,
     /// The groups whose size the current command may have changed.
     pub(crate) changed: BTreeSet<GroupName>,
     /// The highest epoch of deleted groups. New groups continue from it, so that former members have no valid epoch in
@@ -143,8 +148,8 @@ impl Group {
         self.classic.as_ref().map_or(0, |classic| classic.total_bytes())
     }
 
-    /// The rows of a [`Budget`] that a change of the whole group takes. Offsets are cheap, because they are in lists.
-    fn rows(&self) -> usize {
+    /// The rows of a [`Budget`](crate::budget::Budget) that a change of the whole group takes. Offsets are cheap, because they are in lists.
+    pub(crate) fn rows(&self) -> usize {
         let offsets = usize::try_from(self.offsets.len() / 64).unwrap_or(0);
         4 + self.member_count() + self.owners.len() + self.offsets.topics().count() + offsets
     }
@@ -248,7 +253,7 @@ impl Groups {
     }
 
     /// Removes a group without members.
-    fn remove(&mut self, name: &GroupName) {
+    pub(crate) fn remove(&mut self, name: &GroupName) {
         let Some(group) = self.by_name.remove(name) else { return };
         self.retired_epoch = self.retired_epoch.max(group.epoch);
         self.subtract(name, &group);
@@ -256,27 +261,6 @@ impl Groups {
             self.with_offsets.remove(&(topic, name.clone()));
         }
         self.changed.insert(name.clone());
-    }
-
-    /// Removes the groups that have had no members and offset commits for the retention time. Pending offsets renew
-    /// that time.
-    pub(crate) fn expire(&mut self, now: Timestamp, retention: Duration, mut budget: Budget) {
-        while self.due(now, retention)
-            && let Some((_, name)) = self.empty.get_min().cloned()
-            && let Some(group) = self.by_name.get(&name).cloned()
-            && budget.spend(group.rows())
-        {
-            if self.pending.has_group(&name) {
-                self.put(&name, Group { last_active: now, ..(*group).clone() });
-            } else {
-                self.remove(&name);
-            }
-        }
-    }
-
-    /// Whether [`expire`](Self::expire) has something to do.
-    pub(crate) fn due(&self, now: Timestamp, retention: Duration) -> bool {
-        self.empty.get_min().is_some_and(|(at, _)| now.since(*at) >= retention)
     }
 }
 

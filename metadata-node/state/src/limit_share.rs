@@ -103,6 +103,12 @@ impl Shares {
         self.totals.get(&(token.clone(), limit)).copied().unwrap_or(0)
     }
 
+    /// Returns the tokens that hold a part of a limit, with their amounts.
+    pub(crate) fn holders(&self, limit: Limit) -> impl Iterator<Item = (&TokenId, u64)> {
+        let totals = self.totals.iter().filter(move |((_, of), _)| *of == limit);
+        totals.map(|((token, _), amount)| (token, *amount))
+    }
+
     /// Replaces the amounts of a holding that has this owner or none. Without amounts, it is removed.
     pub(crate) fn set(&mut self, holding: Holding, owner: &TokenId, amounts: Amounts) {
         let former = self.holdings.get(&holding).map(|(_, former)| Arc::clone(former)).unwrap_or_default();

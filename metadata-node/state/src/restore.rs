@@ -377,8 +377,11 @@ pub fn skip(state: &mut State, gap: &GapSegment) -> Result<(), Problem> {
 
 /// The groups with their committed offsets, without members, and with epochs that were never assigned.
 fn without_members(groups: &Groups, now: Timestamp) -> Groups {
-    let mut restored =
-        Groups { retired_epoch: groups.retired_epoch.saturating_add(EPOCHS_SKIPPED), ..Groups::default() };
+    let mut restored = Groups {
+        retired_epoch: groups.retired_epoch.saturating_add(EPOCHS_SKIPPED),
+        evictions: groups.evictions.clone(),
+        ..Groups::default()
+    };
     for (name, group) in &groups.by_name {
         let epoch = group.epoch.saturating_add(EPOCHS_SKIPPED);
         let empty = Group {

@@ -17,7 +17,9 @@ use carnax_rpc::{
 use super::offsets::Readers;
 use super::page_limit;
 use crate::State;
-use crate::group::{KafkaMember, MEMBER_EPOCH, Member, by_topic, must_confirm as frees_partitions};
+use crate::group::{
+    GroupEvictions, KafkaMember, MEMBER_EPOCH, Member, by_topic, must_confirm as frees_partitions,
+};
 
 /// Maximum number of groups on one page of [`list_groups`].
 const PAGE_GROUPS_MAX: u32 = 1_000;
@@ -83,7 +85,9 @@ pub fn sessions(state: &State) -> impl Iterator<Item = Session> {
 }
 
 fn group_sessions(state: &State) -> impl Iterator<Item = Session> {
-    state.groups.by_name.iter().flat_map(|(name, group)| {
+    // An idle leader asks several times per second, and may have many groups without members.
+    let groups = state.groups.by_name.iter().take_while(|_| state.groups.member_count > 0);
+    groups.flat_map(|(name, group)| {
         let session = |id: &MemberId, epoch, timeout| Session {
             group: name.clone(),
             member: id.clone(),
@@ -122,6 +126,11 @@ pub fn describe_patterns(state: &State, request: &DescribePatterns) -> MemberPat
         patterns: member.subscription.patterns.clone(),
         filter: member.subscription.filter.clone(),
     })
+}
+
+/// Returns the groups that were evicted to make room.
+pub fn group_evictions(state: &State) -> &GroupEvictions {
+    &state.groups.evictions
 }
 
 /// Describes a group.

@@ -31,11 +31,11 @@ const OF_OFFSETS: &[Limit] = &[
 const OF_SUBJECTS: &[Limit] = &[Limit::Subjects, Limit::SchemaVersions, Limit::SchemaBytes];
 
 /// The use of a limit in the whole cluster.
-struct Fill {
+pub(super) struct Fill {
     /// Part of stored replies.
-    name: &'static str,
-    used: u64,
-    max: u64,
+    pub(super) name: &'static str,
+    pub(super) used: u64,
+    pub(super) max: u64,
 }
 
 impl State {
@@ -268,7 +268,7 @@ impl State {
         }
     }
 
-    fn fill(&self, limit: Limit) -> Fill {
+    pub(super) fn fill(&self, limit: Limit) -> Fill {
         let Self { topics, keys, producers, transactions, groups, registry, .. } = self;
         let settings = &self.settings.typed;
         let sum = |name, used, max| Fill { name, used, max };

@@ -2,7 +2,6 @@
 
 use carnax_rpc::{KafkaProducerOpened, OpenKafkaProducer, OpenSession, RaiseProducerEpoch, SessionOpened};
 
-use crate::budget::Budget;
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::limit_share::Holding;
 use crate::log::segment::Moment;
@@ -21,7 +20,8 @@ impl Apply for command::ExpireSessions {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         state.segments.forget_old(at.time, state.settings.typed.commit_deadline);
         let deletion_time = state.deletion_time(at.time);
-        state.groups.expire(deletion_time, state.settings.typed.group_retention, Budget::of(at.level));
+        state.groups.expire(&state.topics, at.level, deletion_time, state.settings.typed.group_retention);
+        state.evict_groups(at);
         Ok(Reply::SessionsExpired { count: state.sessions.expire(at) })
     }
 }

@@ -24,6 +24,8 @@ gates! {
     ERASURE_OF_LETTERS = V0_8;
     /// Retention counts from the append of a record, whatever its timestamp.
     AGE_FROM_APPEND = V0_8;
+    /// Offsets of groups expire only below the log start, and unused groups are evicted near a limit.
+    KEPT_OFFSETS = V0_8;
     /// Plans name inline slices without their bytes, which `ReadInlineSlices` returns. Below it, plans end at a limit of
     /// inline bytes, and workers depend on `RepeatedSlices`.
     INLINE_READS = V0_8;

@@ -1,5 +1,5 @@
-//! Offsets of topics to which a running group no longer subscribes. They can be deleted, and they expire as in Kafka.
-//! Otherwise they would stay for as long as the group has members, with a lag that only grows.
+//! Offsets of topics to which a running group no longer subscribes. They can be deleted, and they expire once the log start has
+//! passed them. Otherwise they would stay for as long as the group has members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use carnax_core::name::{GroupName, MemberId};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{CommittedNow, OffsetCommit};
 
+use super::expiry::is_offset_kept;
 use super::{Group, Groups};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
@@ -40,7 +41,7 @@ impl Group {
 }
 
 impl Groups {
-    /// Removes the offsets of unread topics that are older than `retention`, before an offset commit of a Kafka client.
+    /// Removes the expired offsets of unread topics, before an offset commit of a Kafka client.
     pub(super) fn expire_unread(
         &mut self,
         topics: &Topics,
@@ -59,7 +60,10 @@ impl Groups {
         {
             return;
         }
-        let old = group.offsets.after(None).filter(|(_, committed)| at.time.since(committed.at) >= retention);
+        let old = group.offsets.after(None).filter(|(on, committed)| {
+            at.time.since(committed.at) >= retention
+                && !is_offset_kept(topics, at.level, *on, committed.offset)
+        });
         let old: Vec<_> = old.map(|(on, _)| on).collect();
         if old.is_empty() {
             return;

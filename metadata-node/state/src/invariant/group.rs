@@ -36,8 +36,13 @@ pub(super) fn check(state: &State) -> Vec<String> {
         );
         broken.extend(violated.into_iter().map(|what| format!("group {name}: {what}")));
     }
-    let violated =
-        violated!(state, group_counters_match, group_indexes_match, groups_without_members_are_watched);
+    let violated = violated!(
+        state,
+        group_counters_match,
+        group_indexes_match,
+        groups_without_members_are_watched,
+        expiry_and_evictions_are_valid
+    );
     broken.extend(violated.into_iter().map(str::to_owned));
     broken
 }
@@ -248,4 +253,11 @@ fn groups_without_members_are_watched(state: &State) -> bool {
     let ordered: BTreeSet<_> = empty.map(|(name, group)| (group.last_active, name.clone())).collect();
     ordered.iter().eq(&groups.empty)
         && groups.by_name.values().all(|group| group.last_active <= state.log_time)
+}
+
+/// A round of expiry starts at the time of an entry or earlier, and each eviction is both counted and stored.
+fn expiry_and_evictions_are_valid(state: &State) -> bool {
+    let groups = &state.groups;
+    groups.expiry_round.as_ref().is_none_or(|round| round.started <= state.log_time)
+        && groups.evictions.is_valid()
 }

@@ -18,11 +18,19 @@ use serde::{Deserialize, Serialize};
 use super::check::{Checked, require};
 use super::classic_group::{self, ClassicGroupRow, ClassicMemberRow};
 use crate::State;
-use crate::group::{Committed, Group, Groups, KafkaMember, Member, Offsets, Owner, Subscription};
+use crate::group::{
+    Committed, ExpiryRound, Group, GroupEvictions, Groups, KafkaMember, Member, Offsets, Owner, Subscription,
+};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct GroupsHead {
     retired_epoch: u32,
+    /// Introduced with level 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expiry_round: Option<ExpiryRound>,
+    /// Introduced with level 17.
+    #[serde(default, skip_serializing_if = "GroupEvictions::is_empty")]
+    evictions: GroupEvictions,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,10 +82,17 @@ type TopicRow = (TopicId, Vec<u32>);
 /// Topic, partition, offset, log time of the commit, metadata.
 pub(super) type OffsetRow = (TopicId, u32, u64, i64, Option<String>);
 
-/// The head of all groups; `None` if no group exists or ever had a member.
+/// The head of all groups; `None` if no group exists, and the head has only default values.
 pub(super) fn head(groups: &Groups) -> Option<GroupsHead> {
-    let is_needed = groups.retired_epoch > 0 || !groups.by_name.is_empty();
-    is_needed.then_some(GroupsHead { retired_epoch: groups.retired_epoch })
+    let is_needed = groups.retired_epoch > 0
+        || !groups.by_name.is_empty()
+        || groups.expiry_round.is_some()
+        || !groups.evictions.is_empty();
+    is_needed.then(|| GroupsHead {
+        retired_epoch: groups.retired_epoch,
+        expiry_round: groups.expiry_round.clone(),
+        evictions: groups.evictions.clone(),
+    })
 }
 
 pub(super) fn group_head(name: &GroupName, group: &Group) -> GroupHead {
@@ -146,7 +161,9 @@ impl GroupsReader {
         require(!self.begun, "a second head of groups")?;
         self.begun = true;
         state.groups.retired_epoch = head.retired_epoch;
-        Ok(())
+        state.groups.expiry_round.clone_from(&head.expiry_round);
+        state.groups.evictions = head.evictions.clone();
+        require(head.evictions.is_valid(), "a wrong number of evicted groups")
     }
 
     pub(super) fn begin_group(&mut self, state: &mut State, head: GroupHead) -> Checked {

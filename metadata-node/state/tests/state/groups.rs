@@ -15,6 +15,8 @@ use crate::support::{
     Cluster, code, delete, read_snapshot, segment, slice, snapshot_bytes, topic_id, topic_ref,
 };
 
+mod eviction;
+mod expiry;
 mod kafka_members;
 mod lag;
 mod membership;
@@ -172,7 +174,7 @@ impl Cluster {
         page.offsets.iter().map(|row| row.offset.map(|offset| offset.0)).collect()
     }
 
-    fn append(&mut self, topic: TopicId, partition: u32, records: u32) {
+    pub(crate) fn append(&mut self, topic: TopicId, partition: u32, records: u32) {
         let session = self.open_session();
         let id = self.segment(u128::from(self.index));
         self.commit(session, 1, vec![segment(id, vec![slice(topic, partition, 0, 10, records, 0)])]).unwrap();

@@ -4,6 +4,7 @@ use carnax_metadata_state::FeatureLevel;
 
 use super::lag::consumer;
 use super::*;
+use crate::support::trim;
 
 const DAY: i64 = 24 * 60 * 60 * 1_000;
 
@@ -51,4 +52,19 @@ fn they_expire_from_level_12_on() {
             assert_eq!(cluster.describe_classic().offsets, expected, "level {level}, {days} days");
         }
     }
+}
+
+#[test]
+fn they_stay_from_level_17_on_until_the_log_start_passes_them() {
+    let (mut cluster, generation) = running(17);
+    cluster.append(topic_id(3), 0, 1);
+    let offsets_later = |cluster: &mut Cluster| {
+        cluster.now += 30 * DAY;
+        cluster.apply(commit_of(Some(("a", generation)), 1, Some(0))).unwrap();
+        cluster.describe_classic().offsets
+    };
+
+    assert_eq!(offsets_later(&mut cluster), 3);
+    cluster.apply(trim("former", 0, 1)).unwrap();
+    assert_eq!(offsets_later(&mut cluster), 2);
 }

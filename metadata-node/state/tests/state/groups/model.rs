@@ -62,7 +62,7 @@ struct Model {
     /// The assignment epochs that the server knows; clients learn them later.
     assignment_epochs: BTreeMap<usize, u64>,
     /// Each offset with the time of its commit.
-    committed: BTreeMap<TopicPartition, (u64, i64)>,
+    committed: BTreeMap<TopicPartition, u64>,
 }
 
 /// The topic names and patterns of a subscription.
@@ -182,10 +182,10 @@ impl GroupSimulation {
             Step::Wait { days } => {
                 self.cluster.now += days * DAY;
                 self.apply(Command::ExpireSessions).unwrap();
-                let is_idle = self.cluster.now - self.model.last_active >= 7 * DAY;
-                if self.model.members.is_empty() && is_idle {
+                // No step moves a log start, so no offset expires. A kept group is checked again on the next day.
+                let is_idle = days > 0 && self.cluster.now - self.model.last_active >= 7 * DAY;
+                if self.model.members.is_empty() && is_idle && self.model.committed.is_empty() {
                     self.model.group_exists = false;
-                    self.model.committed.clear();
                 }
             }
             Step::Restart => {
@@ -382,7 +382,7 @@ impl GroupSimulation {
         let expected_reply = expected.map(|ignored| Reply::OffsetsCommitted(OffsetsCommitted { ignored }));
         assert_eq!(outcome, expected_reply, "{step:?}");
         if expected == Ok(false) {
-            self.model.commit(member.map(|(member, _)| member), on, offset, self.cluster.now);
+            self.model.commit(on, offset, self.cluster.now);
             if let (Some((member, _)), Some(_)) = (member, number) {
                 self.model.clients.get_mut(&member).unwrap().number = number;
             }
@@ -395,7 +395,7 @@ impl GroupSimulation {
     fn check_offsets(&self) {
         let page = answer::fetch_offsets(&self.cluster.state, &fetch_request(&[], None, 10_000)).unwrap();
         let committed = page.offsets.iter().filter_map(|row| Some((row.on, row.offset?.0)));
-        assert!(committed.eq(self.model.committed.iter().map(|(on, (offset, _))| (*on, *offset))));
+        assert!(committed.eq(self.model.committed.iter().map(|(on, offset)| (*on, *offset))));
         assert!(page.offsets.is_sorted_by(|a, b| a.on < b.on));
         let members = self.members();
         let was_read = |topic| members.is_empty() && self.model.committed.keys().any(|on| on.topic == topic);

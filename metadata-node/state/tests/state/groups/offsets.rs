@@ -9,7 +9,7 @@ use carnax_rpc::{
 };
 
 use super::*;
-use crate::support::{commit, refusal, unit};
+use crate::support::{commit, refusal, trim, unit};
 
 /// A cluster with records in two topics, and a group whose members `a` and `b` own one partition of the first topic
 /// each.
@@ -236,7 +236,7 @@ fn output_records_and_consumed_offsets_are_committed_atomically() {
 }
 
 #[test]
-fn a_group_without_members_expires_after_its_retention() {
+fn a_group_without_members_expires_after_its_retention_if_its_offsets_are_below_the_log_start() {
     const DAY: i64 = 24 * 60 * 60 * 1_000;
     let Example { mut cluster, flights, other } = Example::new();
     let exists = |cluster: &Cluster| {
@@ -258,6 +258,8 @@ fn a_group_without_members_expires_after_its_retention() {
     let reset =
         CommitOffsets { only_if_empty: true, ..commit_request(None, vec![offset_commit(on(other, 0), 2)]) };
     cluster.commit_offsets(reset).unwrap();
+    cluster.apply(trim("flights", 0, 2)).unwrap();
+    cluster.apply(trim("other", 0, 3)).unwrap();
     cluster.now += 6 * DAY;
     cluster.apply(Command::ExpireSessions).unwrap();
     assert!(exists(&cluster) && !due(&cluster.state, now(&cluster)));

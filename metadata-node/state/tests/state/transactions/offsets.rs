@@ -177,7 +177,10 @@ fn a_group_with_pending_offsets_is_not_moved_by_appends_reset_deleted_or_expired
         assert!(!carnax_metadata_state::due(&fixture.cluster.state, fixture.now()));
         answer::status(&fixture.cluster.state).groups
     };
-    assert_eq!(groups_later(&mut fixture), 1);
+    let mut removal = plain_commit(1, 0);
+    removal.offsets[0].offset = None;
+    fixture.cluster.apply(Command::CommitOffsets(removal)).unwrap();
+    assert_eq!(groups_later(&mut fixture), 1, "the group has only a pending offset");
     fixture.finish(&producer, false);
     assert_eq!(groups_later(&mut fixture), 0);
 }

@@ -4,25 +4,11 @@ use super::*;
 
 impl Model {
     /// Applies an accepted offset commit.
-    pub(super) fn commit(
-        &mut self,
-        member: Option<usize>,
-        on: TopicPartition,
-        offset: Option<u64>,
-        now: i64,
-    ) {
-        // Time passes in whole days, so each step of it makes the check for expired offsets due.
-        if member >= Some(FIRST_KAFKA) && now / DAY != self.last_active / DAY {
-            let is_read = |id: TopicId| {
-                let (topic, _) = self.ids.iter().find(|(_, known)| *known == id).unwrap();
-                self.members.values().any(|subscription| includes(*subscription, *topic))
-            };
-            self.committed.retain(|on, (_, at)| now - *at < 7 * DAY || is_read(on.topic));
-        }
+    pub(super) fn commit(&mut self, on: TopicPartition, offset: Option<u64>, now: i64) {
         self.last_active = now;
         if let Some(offset) = offset {
             self.group_exists = true;
-            self.committed.insert(on, (offset, now));
+            self.committed.insert(on, offset);
         } else {
             self.committed.remove(&on);
         }
@@ -77,7 +63,7 @@ impl Model {
         if !may_commit {
             return Err(ErrorCode::NotOwner);
         }
-        let current = self.committed.get(&on).map(|(offset, _)| *offset);
+        let current = self.committed.get(&on).copied();
         let is_met = match from {
             CommittedNow::Any => true,
             CommittedNow::Nothing => current.is_none(),
