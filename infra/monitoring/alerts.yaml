@@ -96,8 +96,16 @@ groups:
       severity: warning
     annotations:
       summary: Group {{ $labels.group }} lags behind {{ $labels.topic }}
-      description: The group has not read {{ $value | humanize }} records. Its members are stopped or too slow.
+      description: The group has not read up to {{ $value | humanize }} records. Its members are stopped or too slow.
       runbook_url: https://github.com/carnax/carnax/blob/main/docs/operate/runbooks.md#a-group-lags
+  - alert: CarnaxGroupsEvicted
+    expr: max(increase(carnax_metadata_groups_evicted_total[1h])) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: Unused consumer groups are evicted
+      description: They have lost their offsets to make room for new groups. The logs of the metadata nodes name them.
+      runbook_url: https://github.com/carnax/carnax/blob/main/docs/operate/runbooks.md#groups-are-evicted
   - alert: CarnaxTransactionOpen
     expr: max(carnax_metadata_oldest_transaction_age_seconds) > 300
     labels:

@@ -121,12 +121,20 @@
   for: 15m
   severity: warning
   summary: "Group {{ $labels.group }} lags behind {{ $labels.topic }}"
-  description: "The group has not read {{ $value | humanize }} records. Its members are stopped or too slow."
+  description: "The group has not read up to {{ $value | humanize }} records. Its members are stopped or too slow."
   runbook: a-group-lags
   alarm:
     name: consumer-lag
     when: { metric: ConsumerLag, above: 100000, minutes: 15 }
-    text: A consumer group has not read more than 100,000 records. `carnax group list` names it.
+    text: A consumer group may be more than 100,000 records behind. `carnax group list` names it.
+
+- alert: CarnaxGroupsEvicted
+  expr: max(increase(carnax_metadata_groups_evicted_total[1h])) > 0
+  severity: warning
+  summary: Unused consumer groups are evicted
+  description: They have lost their offsets to make room for new groups. The logs of the metadata nodes name them.
+  runbook: groups-are-evicted
+  no_alarm: Only the metadata nodes count evictions. The status of the cluster has a notice.
 
 - alert: CarnaxTransactionOpen
   # Raise the limit above the checkpoint interval of Flink jobs. CarnaxConsumerLag does not count the records that wait.

@@ -221,6 +221,11 @@ impl FakeMetadata {
         self.inner.apply(Command::NoteArchived { inline: None }).unwrap();
     }
 
+    /// Removes what has expired by the log time, as the leader does periodically.
+    pub fn expire(&self) {
+        self.inner.apply(Command::ExpireSessions).unwrap();
+    }
+
     /// Advances the log time.
     pub fn advance(&self, time: Duration) {
         self.inner.log().advance(time);

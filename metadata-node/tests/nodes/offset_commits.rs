@@ -8,7 +8,7 @@ use carnax_core::offset::Offset;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::{
     AlterSettings, CommitOffsets, CommittedNow, FetchOffsets, OffsetCommit, REPEATED_CALLS_MAX, RepeatCalls,
-    RepeatedCall, RepeatedReply,
+    RepeatedCall, RepeatedReply, TopicRef, TrimPartition,
 };
 use carnax_test_support::{simulate, wait_until};
 use tokio::time::sleep;
@@ -145,6 +145,14 @@ fn unchanged_commits_keep_a_group_without_members_alive() {
         let fixture = Fixture::start(1).await;
         let entries = [("group.offsets.retention.ms".to_owned(), Some("5000".to_owned()))].into();
         fixture.cluster.call(AlterSettings { entries }).await.unwrap();
+
+        // Only an offset below the log start can expire.
+        let mut writer = Writer::open(&fixture.cluster, "t").await;
+        writer.commit(&fixture.cluster).await;
+        writer.commit(&fixture.cluster).await;
+        let topic = TopicRef { name: "t".parse().unwrap(), id: None };
+        let trim = TrimPartition { topic, partition: fixture.on.partition, before: Offset(11) };
+        fixture.cluster.call(trim).await.unwrap();
 
         for _ in 0..20 {
             fixture.cluster.call(fixture.commit(10)).await.unwrap();

@@ -91,6 +91,7 @@ DIFFERENCES: dict[str, list[Scenario | Recorded | Wire]] = {
     ],
     # Groups and offsets
     "The name of a group": [Recorded("Groups are part of the replicated state")],
+    "Committed offsets outlast": [Wire("consumer_groups/offsets", "a_valid_offset_outlasts_its_retention")],
     "Session timeouts can be": [lost_requests, Recorded("Sessions can be as short"), Recorded("The frontend answers the first JoinGroup")],
     "A heartbeat or an offset commit that repeats": [
         Wire("consumer_groups/idle", "a_heartbeat_waits_only_if_it_is_infrequent_and_half_of_its_session_remains")

@@ -57,7 +57,7 @@ fn number(entries: &ConfigEntries, name: &str) -> Option<u64> {
     entries.get(name)?.parse().ok()
 }
 
-/// The list does not say for how long a group has been idle.
+/// An upper bound: the list says neither for how long a group has been idle, nor whether its offsets are below the log start.
 async fn offsets_without_members(services: &Services) -> Result<u64, Problem> {
     let mut query = ListGroups { prefix: String::new(), after: None, limit: PAGE_GROUPS, topic: None };
     let mut offsets = 0;

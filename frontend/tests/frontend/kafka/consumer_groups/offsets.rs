@@ -53,6 +53,19 @@ async fn a_topic_that_was_just_deleted_does_not_affect_the_others() {
     assert_eq!(errors(&mut kafka, 9, &request).await, [0, 3]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_valid_offset_outlasts_its_retention() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    assert_eq!(errors(&mut kafka, 9, &commit(-1, 0)).await, [0]);
+
+    frontend.metadata.advance(Duration::from_hours(30 * 24));
+    frontend.metadata.expire();
+    assert_eq!(errors(&mut kafka, 9, &commit(1, 0)).await, [UNKNOWN_MEMBER], "the group exists");
+    assert_eq!(frontend.get("/v1/groups/g/offsets").await.json()["offsets"][0]["offset"], 0);
+}
+
 pub(super) async fn connect_as(frontend: &Frontend, software: &str) -> KafkaClient {
     let mut kafka = KafkaClient::connect(frontend).await;
     let request = ApiVersionsRequest::default().with_client_software_name(text(software));
