@@ -141,6 +141,9 @@ fn is_refusal(error: &RequestError) -> bool {
 fn describe(DryRun { removes, note, .. }: &DryRun) -> String {
     let count = |(name, count): (&String, &u64)| match name.as_str() {
         "bytes" => format!("size: {}", HumanBytes(*count)),
+        name if name.starts_with("records") || name == "audit_records" => {
+            format!("{}: at most {}", printable(&name.replace('_', " ")), number(count))
+        }
         name => format!("{}: {}", printable(&name.replace('_', " ")), number(count)),
     };
     let counts: Vec<_> = removes.iter().filter(|(_, count)| **count > 0).map(count).collect();

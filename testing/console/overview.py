@@ -103,7 +103,8 @@ def show_own_part(server: Server, page: Page) -> None:
     page.sign_in(server.call("POST", "/v1/tokens", {"grants": grants[1:]})["token"])
     page.expect("#groups tbody .number", "–")
     page.click("billing")
-    page.expect("#lag, .empty", "0 or more", "The group has no members.")
+    page.expect("#lag, .empty", "0", "The group has no members.")
+    page.expect_part("main", "Lag in the shown partitions, at most")
     page.sign_in(TOKEN)
 
 

@@ -73,9 +73,9 @@ def check_console(cluster: Cluster, browser: Browser, records: int) -> None:
     browser.open(f"{page}/records")
     expect("Live. 20 records.", range(records - 20, records))
     click("Earlier records")
-    expect(f"Records {records - 119} to {records - 20} of {records}.", range(records - 120, records - 20))
+    expect(f"Records {records - 119} to {records - 20} of at most {records}.", range(records - 120, records - 20))
     click("Last")
-    expect(f"Records {records - 99} to {records} of {records}.", range(records - 100, records))
+    expect(f"Records {records - 99} to {records} of at most {records}.", range(records - 100, records))
 
 
 def run(browser: Browser, script: str, *arguments: object) -> None:

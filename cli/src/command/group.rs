@@ -77,7 +77,7 @@ impl Group {
         match self {
             Self::List { prefix } => {
                 let groups = admin.list_groups(&prefix).await?;
-                out.list(&["group", "phase", "members", "offsets", "lag"], &groups, |group| {
+                out.list(&["group", "phase", "members", "offsets", "lag at most"], &groups, |group| {
                     vec![
                         group.group.to_string(),
                         phase(group.phase).to_owned(),
@@ -174,7 +174,7 @@ fn description(details: &GroupDetailsResponse) -> String {
 }
 
 fn offsets(offsets: &GroupOffsetsResponse) -> String {
-    let heading = ["topic", "partition", "offset", "log start", "high watermark", "lag", "owner"];
+    let heading = ["topic", "partition", "offset", "log start", "high watermark", "lag at most", "owner"];
     let row = |offset: &GroupOffsetResponse| {
         vec![
             offset.topic.to_string(),
@@ -186,7 +186,7 @@ fn offsets(offsets: &GroupOffsetsResponse) -> String {
             or_dash(offset.owner.as_ref()),
         ]
     };
-    format!("{}lag {}\n", table(&heading, offsets.offsets.iter().map(row)), offsets.lag)
+    format!("{}lag at most {}\n", table(&heading, offsets.offsets.iter().map(row)), offsets.lag)
 }
 
 fn phase(phase: GroupPhase) -> &'static str {

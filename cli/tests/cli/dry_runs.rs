@@ -46,7 +46,7 @@ fn a_script_is_told_what_it_removes_and_in_which_cluster() {
 
     assert_eq!(messages("topic alter t --config retention.ms=-1"), "");
     let planned = server.succeed(&words("topic alter t --config retention.ms=7 --dry-run"), b"");
-    let plan = format!("change topic t\n{cluster}  removes  records: 2\n");
+    let plan = format!("change topic t\n{cluster}  removes  records: at most 2\n");
     assert_eq!(planned, format!("would {plan}dry run: nothing was changed\n"));
     assert_eq!(messages("topic alter t --config retention.ms=7"), format!("about to {plan}"));
 }

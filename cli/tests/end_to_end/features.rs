@@ -222,8 +222,8 @@ fn a_dry_run_prints_what_a_command_would_remove_and_keeps_it() {
     frontend.carnax("queue create work --topic t");
     frontend.append("t", "kept");
     for (command, counts) in [
-        ("topic delete t --purge", "records: 1"),
-        ("topic alter t --config cleanup.policy=compact", "records if keys repeat: 1"),
+        ("topic delete t --purge", "records: at most 1"),
+        ("topic alter t --config cleanup.policy=compact", "records if keys repeat: at most 1"),
         ("queue purge work", "waiting messages: 1"),
     ] {
         let printed = frontend.carnax(&format!("{command} --dry-run --yes"));

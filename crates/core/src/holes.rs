@@ -30,7 +30,7 @@ pub struct HoleSpan {
 pub struct PartitionCount {
     /// The partition index.
     pub partition: PartitionIndex,
-    /// The offsets from the log start to the high watermark, without the holes.
+    /// At most this many records: the offsets from the log start to the high watermark, without the known holes.
     pub records: u64,
     /// What restores, forced promotions and aborted transactions have left empty; ascending, at most 32.
     pub holes: Vec<HoleSpan>,

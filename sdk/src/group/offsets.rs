@@ -122,8 +122,8 @@ impl GroupConsumer {
         self.reader.position(self.find(partition).ok()?.id)
     }
 
-    /// Returns the number of records between the position and the high watermark of each partition, at the time of its
-    /// last fetch. Holes count as records if they were not ahead of the group when the partition was assigned.
+    /// Returns an upper bound of the records between the position and the high watermark of each partition, at the time of
+    /// its last fetch. Holes count as records if they were not ahead of the group when the partition was assigned.
     pub fn lag(&self) -> BTreeMap<GroupPartition, u64> {
         let held = self.member.lock().held(Instant::now());
         let lag = self.reader.positions().filter_map(|(id, position)| {

@@ -131,7 +131,7 @@ pub struct GroupOffsetsResponse {
     /// Value of `after` for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_after: Option<String>,
-    /// Total lag of this page. Without a topic filter, it includes only the partitions of the group.
+    /// Total lag of this page, an upper bound. Without a topic filter, it includes only the partitions of the group.
     pub lag: u64,
 }
 
@@ -157,7 +157,7 @@ pub struct GroupOffsetResponse {
     pub log_start_offset: Offset,
     /// One past the last committed offset.
     pub high_watermark: Offset,
-    /// Number of records from the committed offset (or the log start) to the high watermark.
+    /// At most this many records are between the committed offset (or the log start) and the high watermark.
     pub lag: u64,
     /// The member that owns the partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -380,7 +380,7 @@ pub struct GroupSummary {
     /// last ones; it is empty if the group never had any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol_type: Option<String>,
-    /// Number of records after the committed offsets, in the requested topic or in all topics. Absent if the caller
+    /// Upper bound of the records after the committed offsets, in the requested topic or in all topics. Absent if the caller
     /// may not see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,

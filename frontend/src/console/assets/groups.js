@@ -38,7 +38,7 @@ export function groupTable(empty, isForTopic = false) {
     { title: "State", cell: groupState },
     { title: "Members", number: true, kind: "minor", cell: (group) => count(group.members) },
     ...(isForTopic ? [] : [offsets]),
-    { title: isForTopic ? "Lag in this topic" : "Lag", number: true, cell: (group) => count(group.lag) },
+    { title: isForTopic ? "Lag in this topic, at most" : "Lag, at most", number: true, cell: (group) => count(group.lag) },
   ], (group) => group.group, unlessHidden("groups", empty));
 }
 
@@ -56,15 +56,14 @@ export async function group({ main, name, signal }) {
   const members = new Table("Members", memberColumns(), (member) => member.member, "The group has no members.");
   const offsets = new Table("Offsets and lag", offsetColumns(), (row) => `${row.topic_id} ${row.partition}`, "The group has no offsets yet.");
   const more = h("p");
-  const lagChart = new Chart("Lag", count);
+  const lagChart = new Chart("Lag, at most", count);
   const actions = h("p", { class: "buttons" }, resetButton(name));
   const content = [summary, charts(lagChart), h("h2", null, "Members"), members.element, h("h2", null, "Offsets and lag"), offsets.element, more, actions];
   await keepCurrent({ main, signal }, content, async () => {
     const [group, all] = await Promise.all([get(["groups", name], null, signal), allOffsets(name, signal)]);
     const isPartial = all.isTruncated || hasHiddenOffsets(group, all.offsets);
-    const lag = `${count(all.lag)}${isPartial ? " or more" : ""}`;
     const shown = definitions([
-      ["Lag", h("strong", { id: "lag" }, lag), "Records after the committed offsets"],
+      [isPartial ? "Lag in the shown partitions, at most" : "Lag, at most", h("strong", { id: "lag" }, count(all.lag)), "Records after the committed offsets, including compacted and erased ones"],
       ["State", groupState({ ...group, lag: all.lag })],
       ["Members", count(group.members.length)],
       ["Assignor", group.protocol ? (group.classic_assignor ?? "–") : group.assignor],
@@ -118,7 +117,7 @@ function offsetColumns() {
     { title: "Partition", number: true, cell: (row) => count(row.partition) },
     { title: "Committed offset", number: true, kind: "minor", cell: (row) => (row.offset === null ? "none" : count(row.offset)) },
     { title: "End offset", number: true, kind: "minor", cell: (row) => count(row.high_watermark) },
-    { title: "Lag", number: true, cell: (row) => count(row.lag) },
+    { title: "Lag, at most", number: true, cell: (row) => count(row.lag) },
     { title: "Member", mono: true, cell: (row) => row.owner ?? "–" },
     { title: "Committed", cell: (row) => moment(row.committed), sort: (row) => row.committed ?? 0 },
   ];

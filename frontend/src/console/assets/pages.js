@@ -75,7 +75,7 @@ class Pages {
 
 function summary(shown, before, through, all) {
   if (all === 0) return "There are no records.";
-  if (shown === 0) return `There are no records here; ${count(before)} are earlier.`;
-  const range = `Records ${count(before + 1)} to ${count(through)} of ${count(all)}`;
+  if (shown === 0) return `There are no records here; at most ${count(before)} are earlier.`;
+  const range = `Records ${count(before + 1)} to ${count(through)} of at most ${count(all)}`;
   return shown === through - before ? `${range}.` : `${range}; key compaction or aborted transactions have left ${count(shown)} of them.`;
 }

@@ -36,7 +36,7 @@ export async function topic({ main, name, signal }) {
   const moreGroups = h("p", { hidden: true }, `Only the first ${GROUPS_MAX} groups are shown.`);
   const recordChart = new Chart("Appended records", rate);
   const byteChart = new Chart("Growth", (value) => rate(value, "bytes"));
-  const lagChart = new Chart("Largest lag of a group", count);
+  const lagChart = new Chart("Largest lag of a group, at most", count);
   let topic;
   const content = [
     summary,
@@ -82,7 +82,7 @@ function totals(topic, rows) {
   const inTransactions = sum((row) => (row.end_offset ?? row.high_watermark) - row.high_watermark);
   const isKnown = rows.every((row) => row.recordRate !== null);
   return definitions([
-    ["Records", count(sum((row) => countRecords(row)))],
+    ["Records, at most", count(sum((row) => countRecords(row)))],
     ["Size", bytes(sum((row) => row.bytes))],
     ...(waiting > 0 ? [["Not in the object store yet", count(waiting)]] : []),
     ...(inTransactions > 0 ? [["Behind open transactions", h("a", { href: "#/transactions" }, count(inTransactions))]] : []),
@@ -106,7 +106,7 @@ function columns(name) {
     },
     { title: "Log start offset", number: true, cell: (row) => count(row.log_start_offset) },
     { title: "End offset", number: true, cell: (row) => count(row.high_watermark) },
-    { title: "Records", number: true, cell: (row) => count(countRecords(row)) },
+    { title: "Records, at most", number: true, cell: (row) => count(countRecords(row)) },
     { title: "Size", number: true, cell: (row) => bytes(row.bytes) },
     { title: "Record rate", number: true, cell: (row) => rate(row.recordRate) },
     { title: "Data rate", number: true, cell: (row) => rate(row.byteRate, "bytes") },

@@ -75,7 +75,7 @@ function columns() {
   return [
     { title: "Topic", head: true, fixed: true, cell: (topic) => h("a", { href: pageHref("topics", topic.name) }, topic.name) },
     { title: "Partitions", number: true, kind: "minor", cell: (topic) => count(topic.partitions) },
-    { title: "Records", number: true, cell: (topic) => count(topic.records) },
+    { title: "Records, at most", number: true, cell: (topic) => count(topic.records) },
     { title: "Size", number: true, cell: (topic) => bytes(topic.size) },
     { title: "Record rate", number: true, kind: "minor", cell: (topic) => rate(topic.recordRate) },
     { title: "Retention", number: true, kind: "minor", cell: retention },

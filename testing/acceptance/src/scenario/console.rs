@@ -189,11 +189,11 @@ async fn browse_and_search(browser: &Browser, topic: &str) -> Result<()> {
     wait_for_heading(browser, &format!("Records of {topic}")).await?;
     wait_for_state(browser, "Live. 20 records.").await?;
     press_button(browser, "Earlier records").await?;
-    wait_for_state(browser, "Records 132 to 231 of 251.").await?;
+    wait_for_state(browser, "Records 132 to 231 of at most 251.").await?;
     press_button(browser, "Earlier").await?;
-    wait_for_state(browser, "Records 32 to 131 of 251.").await?;
+    wait_for_state(browser, "Records 32 to 131 of at most 251.").await?;
     browser.press(&format!("{}{}", key::TAB, key::ENTER)).await?;
-    wait_for_state(browser, "Records 132 to 231 of 251.").await?;
+    wait_for_state(browser, "Records 132 to 231 of at most 251.").await?;
     fill_in(browser, "From", "log").await?;
     fill_in(browser, "Value contains", "onerror").await?;
     browser.press(key::ENTER).await?;

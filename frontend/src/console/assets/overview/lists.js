@@ -45,7 +45,7 @@ export const queuePanel = (signal) =>
 const GROUP_COLUMNS = [
   { title: "Group", head: true, fixed: true, cell: ({ group }) => h("a", { href: pageHref("groups", group) }, group) },
   { title: "State", cell: groupState },
-  { title: "Lag", number: true, cell: ({ lag }) => count(lag) },
+  { title: "Lag, at most", number: true, cell: ({ lag }) => count(lag) },
 ];
 
 /** @type {(signal: AbortSignal) => HTMLElement} */
