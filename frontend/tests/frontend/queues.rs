@@ -5,6 +5,7 @@ mod administration;
 mod combining;
 mod dead_letters;
 mod enqueue;
+mod erasing;
 mod failures;
 mod identity;
 mod leases;

@@ -173,7 +173,9 @@ fn trimmed_records_await_erasure(state: &State) -> bool {
 
 fn erasures_match_their_topics(state: &State) -> bool {
     let mut erasures = state.erasure.keys.0.iter();
+    let mut letter_topics = state.erasure.letter_topics.iter().flat_map(<[_; 2]>::from);
     erasures.all(|(id, erasure)| state.topics.get(id.topic).is_some_and(|topic| erasure.is_valid_for(topic)))
+        && letter_topics.all(|id| state.topics.get(id).is_some())
 }
 
 /// Each change of a leaf updates the summaries on the path to it.

@@ -106,6 +106,18 @@ pub struct MessagePage {
     /// With `soonest`: the list has gaps after this time, so later messages must be dropped.
     #[serde(default)]
     pub due_until: Option<Timestamp>,
+    /// Present if keys were erased from the dead-letter topic. From feature level 17 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<LetterErasure>,
+}
+
+/// The state of the erasures in a dead-letter topic when its letters were listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LetterErasure {
+    /// The number of the newest erasure. A redrive uses it as its lease, which a later erasure makes invalid.
+    pub number: u64,
+    /// Whether an erasure has yet to remove letters, so that none can be sent back.
+    pub is_searching: bool,
 }
 
 /// The ids of the jobs of dead letters and redriven records, sorted by the ids of these records.

@@ -11,32 +11,36 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    ClaimMessages, DescribeQueue, LeaseId, LeaseRef, MessageRange, MessagesSettled, PutQueue, QueueConfig,
-    QueueOrder, QueueStart, SettleAction, SettleMessages, Settlement, redrive_queue,
+    ClaimMessages, DescribeQueue, LeaseId, LeaseRef, LetterErasure, MessageRange, MessagesSettled, PutQueue,
+    QueueConfig, QueueOrder, QueueStart, SettleAction, SettleMessages, Settlement, redrive_queue,
 };
-
-/// All requests share a lease, so that they do not end each other's. Only the first acknowledgement of a message succeeds.
-pub(super) const LEASE: LeaseId = LeaseId(0);
 
 /// If one of its futures is dropped, the outcome is unknown.
 #[derive(Debug)]
 pub(super) struct Progress<'a> {
     pub(super) queue: GroupName,
+    /// All requests between two erasures share a lease, so that they do not end each other's. Only the first acknowledgement
+    /// of a message succeeds.
+    pub(super) lease: LeaseId,
     client: &'a MetadataClient,
     caller: &'a Caller,
 }
 
 impl<'a> Progress<'a> {
+    /// `erasure` comes from the list that names the letters.
+    ///
     /// # Errors
     /// `forbidden`.
-    pub(super) fn of(
+    pub(super) fn new(
         source: &GroupName,
+        erasure: Option<LetterErasure>,
         client: &'a MetadataClient,
         caller: &'a Caller,
     ) -> Result<Self, Problem> {
         let queue = redrive_queue(source);
         caller.check(Operation::Read, Resource::Group(queue.as_str()))?;
-        Ok(Self { queue, client, caller })
+        let lease = LeaseId(erasure.map_or(0, |erasure| erasure.number));
+        Ok(Self { queue, lease, client, caller })
     }
 
     /// Whether the queue exists, and is on this dead-letter topic.
@@ -75,7 +79,7 @@ impl<'a> Progress<'a> {
 
     /// Leases the unfinished letters among some, and returns them.
     pub(super) async fn claim(&self, ranges: Vec<MessageRange>) -> Result<Vec<MessageRange>, Problem> {
-        let claim = ClaimMessages { queue: self.queue.clone(), lease: LEASE, ranges };
+        let claim = ClaimMessages { queue: self.queue.clone(), lease: self.lease, ranges };
         Ok(self.client.idempotent_command(claim).await.map_err(CommandError::into_problem)?.ranges)
     }
 
@@ -83,7 +87,7 @@ impl<'a> Progress<'a> {
     pub(super) async fn finish(&self, claimed: &[MessageRange]) -> Result<MessagesSettled, Problem> {
         let acknowledge = |range: &MessageRange| Settlement {
             range: *range,
-            lease: LeaseRef::Id(LEASE),
+            lease: LeaseRef::Id(self.lease),
             action: SettleAction::Acknowledge,
             error: None,
         };

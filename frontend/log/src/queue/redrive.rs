@@ -117,7 +117,12 @@ impl Redrive<'_> {
             .client()
             .query(ListMessages { queue: name.clone(), state, topics, selection, max, soonest: None })
             .await?;
-        let letters = LetterRedrive { redrive: self, queue: &queue, passes_others: chosen.is_empty() };
+        let letters = LetterRedrive {
+            redrive: self,
+            queue: &queue,
+            passes_others: chosen.is_empty(),
+            erasure: page.erasure,
+        };
         let fates = match page.ranges.chunk_by(|a, b| a.history.is_letter == b.history.is_letter).next() {
             Some(ranges) if ranges[0].history.is_letter => letters.send(ranges).await?,
             Some(ranges) => self.revive(ranges).await?,

@@ -22,8 +22,8 @@ use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
     ChangeMessages, ChangeResult, DescribeQueue, FindMessages, FindOnceKey, FoundMessage, KeyHashes,
-    ListedRange, MessageChange, MessageHistory, MessageRange, MessageStatus, OnceKey, QueueDescription,
-    ReadableRange, UnsettledReason, refused_id,
+    ListMessages, ListedRange, MessageChange, MessageHistory, MessageRange, MessageSelection, MessageState,
+    MessageStatus, OnceKey, QueueDescription, ReadableRange, UnsettledReason, refused_id,
 };
 use futures::future::BoxFuture;
 
@@ -226,7 +226,18 @@ impl<'a> Messages<'a> {
         topic: &TopicName,
         letters: &[MessageId],
     ) -> Result<Vec<(MessageId, ChangeResult)>, Problem> {
-        let progress = Progress::of(self.queue, self.client(), self.caller)?;
+        // The list is empty, but has the erasure whose lease redrives use.
+        let list = ListMessages {
+            queue: self.queue.clone(),
+            state: MessageState::Dead,
+            topics: Vec::new(),
+            selection: MessageSelection::After(None),
+            max: 1,
+            soonest: None,
+        };
+        let erasure = self.client().query(list).await?.erasure;
+
+        let progress = Progress::new(self.queue, erasure, self.client(), self.caller)?;
         progress.put(topic).await?;
         let ranges: Vec<_> = letters.iter().copied().map(range_of).collect();
         let claimed = progress.claim(ranges).await?;

@@ -1,7 +1,8 @@
 //! Queues, as the leader serves them: a receive that changes nothing is not applied.
 
-use std::sync::Arc;
+use std::future::Ready;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
@@ -9,12 +10,13 @@ use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
     ChangeMessages, ClaimMessages, CombinedCalls, DeadLettersTaken, DeclareQueue, DeleteQueue, DeletedQueue,
-    DescribeQueue, FetchPlan, ForcePutQueue, JoinQueue, LeaveQueue, MessagesReceived, MessagesSettled,
-    PauseQueue, PurgeQueue, PutQueue, QueueDescription, ReceiveMessages, RedriveMessages, RefillSchedule,
-    RepeatedSlices, ResetQueue, SettleMessages, TakeDeadLetters, WorkerCall, WorkerReply,
+    DescribeQueue, FetchPlan, ForcePutQueue, JoinQueue, LeaveQueue, ListMessages, MessagesReceived,
+    MessagesSettled, PauseQueue, PurgeQueue, PutQueue, QueueDescription, ReceiveMessages, RedriveMessages,
+    RefillSchedule, RepeatedSlices, ResetQueue, SettleMessages, TakeDeadLetters, WorkerCall, WorkerReply,
 };
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use tokio::sync::{RwLock, RwLockWriteGuard};
+use tokio::sync::{RwLock, RwLockWriteGuard, oneshot};
 
 use super::{FakeMetadata, Inner, command, handler, query, timed_query};
 
@@ -23,6 +25,31 @@ pub(super) struct Workers {
     combined_calls: AtomicU64,
     /// Replies to plain settlements wait for it.
     gate: RwLock<()>,
+    /// The next list of messages sends the end of its delay here.
+    hold: Mutex<Option<oneshot::Sender<oneshot::Sender<()>>>>,
+}
+
+/// A reply that is held back after its content was decided.
+pub struct HeldReply(oneshot::Receiver<oneshot::Sender<()>>);
+
+impl HeldReply {
+    /// Waits until the reply is ready, and sends it after some work.
+    pub async fn during(self, work: impl Future<Output = ()>) {
+        let _release = self.0.await.unwrap();
+        work.await;
+    }
+}
+
+impl Workers {
+    async fn delay<R>(&self, reply: R) -> R {
+        let hold = self.hold.lock().unwrap().take();
+        if let Some(hold) = hold {
+            let (release, released) = oneshot::channel();
+            hold.send(release).unwrap();
+            released.await.ok();
+        }
+        reply
+    }
 }
 
 impl FakeMetadata {
@@ -33,6 +60,13 @@ impl FakeMetadata {
     /// Holds back the replies to plain settlements until the result is dropped.
     pub async fn hold_settlements(&self) -> RwLockWriteGuard<'_, ()> {
         self.inner.workers.gate.write().await
+    }
+
+    /// Holds back the next reply to `ListMessages` or `TakeDeadLetters`.
+    pub fn hold_next_list(&self) -> HeldReply {
+        let (hold, held) = oneshot::channel();
+        *self.inner.workers.hold.lock().unwrap() = Some(hold);
+        HeldReply(held)
     }
 
     /// The number of applied commands.
@@ -108,7 +142,7 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         }))
         .unary(timed_query(inner, answer::describe_queue))
         .unary(timed_query(inner, answer::list_queues))
-        .unary(timed_query(inner, answer::list_messages))
+        .unary(holdable(inner, timed_query::<ListMessages, _>(inner, answer::list_messages)))
         .unary(handler(inner, |inner, request: &PauseQueue| {
             change(inner, &request.queue, Command::PauseQueue(request.clone()))
         }))
@@ -131,11 +165,27 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
                 settled
             }
         })
-        .unary(handler(inner, take_dead_letters))
+        .unary(holdable(inner, handler(inner, take_dead_letters)))
         .unary(command!(inner, JoinQueue => GroupJoined))
         .unary(query(inner, answer::queue_assignment))
         .unary(command!(inner, RefillSchedule => ScheduleRefilled))
         .unary(command!(inner, LeaveQueue => GroupLeft))
+}
+
+fn holdable<C, R, H>(
+    inner: &Arc<Inner>,
+    handle: H,
+) -> impl Fn(C) -> BoxFuture<'static, R> + Clone + Send + Sync + 'static + use<C, R, H>
+where
+    R: Send + 'static,
+    H: Fn(C) -> Ready<R> + Clone + Send + Sync + 'static,
+{
+    let inner = Arc::clone(inner);
+    move |request| {
+        let inner = Arc::clone(&inner);
+        let reply = handle(request).into_inner();
+        Box::pin(async move { inner.workers.delay(reply).await })
+    }
 }
 
 fn change(inner: &Inner, queue: &GroupName, command: Command) -> Result<QueueDescription, Problem> {

@@ -84,6 +84,9 @@ impl State {
                 ["audit.enabled", "topic.undelete.ms"].map(|name| (name.to_owned(), Some("0".to_owned())));
             self.settings.alter(&AlterSettings { entries: entries.into() }).expect("the settings are valid");
         }
+        if from < FeatureLevel::ERASURE_OF_LETTERS && to >= FeatureLevel::ERASURE_OF_LETTERS {
+            self.note_configured_letter_topics();
+        }
         self.begin_slice_limit(to);
         Ok(())
     }

@@ -1,6 +1,5 @@
 //! Starts the erasures of keys, and records their progress.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
@@ -146,7 +145,7 @@ impl Apply for ReportErasure {
                     && !erasure.dry_run
                 {
                     let on = TopicPartition { topic: self.id.topic, partition: *partition };
-                    state.groups.queues.forget_errors(&state.topics, on, &findings.offsets);
+                    state.groups.queues.forget_errors(on, &findings.offsets);
                 }
             }
             ErasureProgress::Searched { partition, until } => {
@@ -206,6 +205,10 @@ impl Apply for command::AdvanceErasure<'_> {
                 erasure.copied_until = at.time;
                 erasure.enter(ErasureStage::Rewrites, at.time);
                 state.search_unused_objects(*self.id, at);
+                // Entries and snapshots may have error texts of the erased jobs, even from a queue that is gone.
+                if at.level >= FeatureLevel::ERASURE_OF_LETTERS && state.groups.queues.last_version > 0 {
+                    state.erasure.logged_since.get_or_insert(at.time);
+                }
             }
             ErasureStage::Rewrites => {
                 erasure.cut = state.erasure.cut.map(|cut| cut.index);
@@ -236,23 +239,6 @@ impl State {
         }
     }
 
-    /// The topics that can have dead letters of a topic's records, also letters of such letters. Deleted ones count, because
-    /// they can return.
-    fn dead_letter_topics<'a>(&'a self, id: TopicId, topic: &'a Topic) -> BTreeMap<TopicId, &'a Topic> {
-        let mut found = BTreeMap::new();
-        let mut sources = vec![topic];
-        while let Some(source) = sources.pop() {
-            let queues = self.groups.queues.of_topic(&source.name);
-            let names = queues.filter_map(|queue| queue.config.dead_letter_topic.as_ref());
-            for (letters_id, letters) in names.flat_map(|name| self.topics.with_name(name)) {
-                if letters_id != id && found.insert(letters_id, letters).is_none() {
-                    sources.push(letters);
-                }
-            }
-        }
-        found
-    }
-
     /// Leaves the stages in which nothing is left to search.
     fn end_finished_search(&mut self, id: ErasureId, at: Moment) {
         let erasures = &mut self.erasure.keys;
@@ -266,6 +252,10 @@ impl State {
         }
         if erasure.stage == ErasureStage::Table && self.tables.of(topic).is_none() {
             erasure.end_search(at.time);
+        }
+        if ends_log && !erasure.dry_run && at.level >= FeatureLevel::ERASURE_OF_LETTERS {
+            // A worker that has read a job before its removal would store its letter too late for the search.
+            self.groups.queues.end_letter_leases(&self.topics, at.time, id.topic);
         }
         if ends_log {
             self.begin_search_of_letters(id, at);

@@ -83,6 +83,7 @@ impl State {
         match decision {
             Ok(Decision::Accept(batch)) => {
                 if let Some(settlement) = &unit.settlement {
+                    self.note_letter_topic(at, settlement, &unit.slices);
                     let done = self.groups.queues.settle_unit(&self.topics, at, settlement, &unit.slices);
                     self.once_jobs_done(at, &settlement.queue, &done);
                 }
@@ -146,6 +147,9 @@ impl State {
                 if at.level >= FeatureLevel::QUEUES_OWN_LETTERS
                     && queues.misplaces_letters(&self.topics, settlement, &unit.slices)
                 {
+                    return Err(Problem::of(ErrorCode::LeaseLost));
+                }
+                if self.escapes_erasure(at, settlement, &unit.slices) {
                     return Err(Problem::of(ErrorCode::LeaseLost));
                 }
             }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | dead bytes in an object with live slices | `Segments::partly_dead` | a merge of the live slices |
 //! | records below the log start in a manifest page | `trimmed_pages` | paging in, then the same |
-//! | small appends in the Raft log, its snapshots and the backup | `logged_since` | new snapshots at a [`LogCut`] |
+//! | small appends and erased error texts in the Raft log, its snapshots and the backup | `logged_since` | new snapshots at a [`LogCut`] |
 //!
 //! Design: `docs/dev/design/erasure.md`.
 
@@ -16,6 +16,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::key_erasure::KeyErasures;
+use super::letter_topics::LetterTopics;
 
 /// Empty below feature level 13.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +27,7 @@ pub(crate) struct Erasure {
     pub(crate) logged_since: Option<Timestamp>,
     pub(crate) cut: Option<LogCut>,
     pub(crate) keys: KeyErasures,
+    pub(crate) letter_topics: LetterTopics,
 }
 
 /// An entry of the Raft log. Nodes and the backup remove all entries and snapshots before it.

@@ -102,6 +102,17 @@ impl KeyErasures {
         self.0.range(ErasureId { topic, number: 0 }..=ErasureId { topic, number: u64::MAX })
     }
 
+    /// The erasures that have not yet removed all their records from a topic.
+    pub(crate) fn searching_log(&self, topic: TopicId) -> impl Iterator<Item = &KeyErasure> {
+        let erasures = self.of(topic).map(|(_, erasure)| erasure);
+        erasures.filter(|erasure| !erasure.dry_run && erasure.stage == ErasureStage::Log)
+    }
+
+    /// The number of the newest erasure of a topic that is no dry run, or 0.
+    pub(crate) fn last_number(&self, topic: TopicId) -> u64 {
+        self.of(topic).filter(|(_, erasure)| !erasure.dry_run).last().map_or(0, |(id, _)| id.number)
+    }
+
     /// The erasures of the dead letters that belong to an erasure.
     pub(crate) fn parts_of(&self, id: ErasureId) -> impl Iterator<Item = (&ErasureId, &KeyErasure)> {
         self.0.iter().filter(move |(_, part)| part.origin.as_ref().is_some_and(|origin| origin.erasure == id))

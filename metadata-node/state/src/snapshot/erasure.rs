@@ -1,6 +1,6 @@
 //! The times on which erasure and retention depend, in a snapshot. Segments and topics are read before them.
 
-use carnax_core::id::{SegmentNumber, TopicPartition};
+use carnax_core::id::{SegmentNumber, TopicId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_rpc::ErasureId;
@@ -19,6 +19,8 @@ pub(super) enum ErasureRow {
     LoggedSince(Timestamp),
     Cut(LogCut),
     Keys(ErasureId, Box<KeyErasure>),
+    /// A topic, and one that may have its dead letters.
+    LetterTopic(TopicId, TopicId),
 }
 
 /// Partition, former stable offset, time.
@@ -32,6 +34,7 @@ pub(super) fn rows(state: &State) -> impl Iterator<Item = ErasureRow> {
         .chain(pages)
         .chain(erasure.logged_since.map(ErasureRow::LoggedSince))
         .chain(erasure.cut.map(ErasureRow::Cut))
+        .chain(erasure.letter_topics.iter().map(|(source, letters)| ErasureRow::LetterTopic(source, letters)))
 }
 
 /// Each gets its own frame, because it may be large.
@@ -53,6 +56,11 @@ pub(super) fn add(state: &mut State, row: ErasureRow) -> Checked {
             let is_valid = state.topics.get(id.topic).is_some_and(|topic| erasure.is_valid_for(topic));
             require(is_valid, "an erasure that does not match its topic")?;
             require(state.erasure.keys.0.insert(id, *erasure).is_none(), "an erasure twice")?;
+        }
+        ErasureRow::LetterTopic(source, letters) => {
+            let exist = [source, letters].iter().all(|id| state.topics.get(*id).is_some());
+            require(exist, "dead letters of or in an unknown topic")?;
+            state.erasure.letter_topics.add(source, letters);
         }
         ErasureRow::Cut(cut) => {
             require(cut.index <= state.applied, "a cut of the log from the future")?;

@@ -18,7 +18,9 @@ use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::schedule::delivery_time;
-use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement};
+use carnax_rpc::{
+    LetterErasure, ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement,
+};
 
 use super::{Fate, Redrive};
 use crate::append::HttpCaller;
@@ -27,7 +29,7 @@ use crate::append::accept::deduplication::Deduplication;
 use crate::append::accept::{AppendRecords, AppendRequest};
 use crate::append::json_body::atomic::AtomicRecord;
 use crate::queue::page::{Content, Entry, Page, containing};
-use crate::queue::progress::{LEASE, Progress};
+use crate::queue::progress::Progress;
 
 /// Appends of one request that other redrives may overtake.
 const ATTEMPTS_MAX: usize = 4;
@@ -37,19 +39,30 @@ pub(super) struct LetterRedrive<'a> {
     pub(super) queue: &'a QueueDescription,
     /// Whether it finishes the offsets that have no letter of the queue, so that later redrives and counts omit them.
     pub(super) passes_others: bool,
+    /// The erasures of the dead-letter topic when the letters were listed.
+    pub(super) erasure: Option<LetterErasure>,
 }
 
 impl LetterRedrive<'_> {
     /// Sends the first dead letters of some ranges, and returns their fates. Cancellation: the outcome is unknown.
     pub(super) async fn send(&self, ranges: &[ListedRange]) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
-        let progress = Progress::of(&self.queue.queue, self.redrive.client(), self.redrive.caller)?;
+        let progress =
+            Progress::new(&self.queue.queue, self.erasure, self.redrive.client(), self.redrive.caller)?;
+        if self.erasure.is_some_and(|erasure| erasure.is_searching) {
+            let detail = format!(
+                "keys are being erased from the dead letters: try again when `carnax topic erasures {}` shows that the log is searched",
+                ranges[0].messages.topic
+            );
+            return Err(Problem::new(ErrorCode::TooManyRequests, detail));
+        }
+
         let mut page = Page::read(&self.redrive.queues.components.fetch, ranges, self.redrive.caller).await?;
         let rest = self.cut_at_late_letter(&mut page.entries);
         let topics = self.destinations(&page.entries).await?;
         progress.put(&ranges[0].messages.topic).await?;
         for _ in 0..ATTEMPTS_MAX {
             match Box::pin(self.attempt(&progress, &page.entries, &topics)).await {
-                // The progress is deleted with its queue, and when the dead-letter topic changes.
+                // The progress is deleted with its queue, and when the dead-letter topic changes. An erasure ends the lease.
                 Err(problem) if matches!(problem.code, ErrorCode::LeaseLost | ErrorCode::QueueNotFound) => {}
                 result => return result.map(|fates| fates.into_iter().chain(rest).collect()),
             }
@@ -120,7 +133,7 @@ impl LetterRedrive<'_> {
         let bytes: usize = records.iter().map(|atomic| atomic.record.bytes()).sum();
         let settlement = UnitSettlement {
             queue: progress.queue.clone(),
-            acknowledged: claimed.into_iter().map(|range| (LEASE, range)).collect(),
+            acknowledged: claimed.into_iter().map(|range| (progress.lease, range)).collect(),
         };
         let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
         let append = append.copying(originals);

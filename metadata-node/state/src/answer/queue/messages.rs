@@ -10,9 +10,9 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{
-    FindMessages, FindOnceKey, FindOnceRecords, FoundMessage, ListMessages, ListedRange, MessageHistory,
-    MessagePage, MessageRange, MessageSelection, MessageState, MessageStatus, MessagesFound, OnceKey,
-    OnceKeyFound, OnceRecordsFound, refused_id,
+    FindMessages, FindOnceKey, FindOnceRecords, FoundMessage, LetterErasure, ListMessages, ListedRange,
+    MessageHistory, MessagePage, MessageRange, MessageSelection, MessageState, MessageStatus, MessagesFound,
+    OnceKey, OnceKeyFound, OnceRecordsFound, refused_id,
 };
 
 use super::delivery::Planner;
@@ -20,6 +20,7 @@ use super::schedule;
 use super::soonest::{self, Due};
 use crate::State;
 use crate::answer::page_limit;
+use crate::feature_level::FeatureLevel;
 use crate::queue::{CopyKind, Extent, Fate, Move, Place, Queue, Run, check_ids, partition_of, range_of};
 
 /// Finds the messages in a range. Each function returns its first parts in order: more than a page, or all.
@@ -65,6 +66,7 @@ pub fn list_messages(state: &State, request: &ListMessages, now: Timestamp) -> R
             break;
         }
     }
+    page.erasure = letter_erasure(state, queue);
     page.errors = queue.errors.texts(page.ranges.iter().map(|listed| listed.messages.range));
     let kind =
         |listed: &ListedRange| if listed.history.is_letter { CopyKind::Letter } else { CopyKind::Redriven };
@@ -74,6 +76,14 @@ pub fn list_messages(state: &State, request: &ListMessages, now: Timestamp) -> R
         .0
         .retain(|(_, job)| queue.has_messages_of(&state.topics, queue.copies.place(*job).record.on.topic));
     Ok(page)
+}
+
+fn letter_erasure(state: &State, queue: &Queue) -> Option<LetterErasure> {
+    let topic = queue.letter_topic(&state.topics)?;
+    let number = state.erasure.keys.last_number(topic);
+    let is_searching = state.erasure.keys.searching_log(topic).next().is_some();
+    (number > 0 && state.served_level() >= FeatureLevel::ERASURE_OF_LETTERS)
+        .then_some(LetterErasure { number, is_searching })
 }
 
 /// Finds messages and dead letters at a log time.

@@ -1,5 +1,7 @@
 //! Goal: the erasure of a key ends only after every kind of copy, and erasures stay within their limits.
 
+use std::collections::BTreeMap;
+
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, SegmentNumber};
 use carnax_core::object_key::SEGMENT_FOLDERS;
@@ -9,8 +11,8 @@ use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
 use carnax_rpc::{
     AfterReport, COUNTED_ERASURES_MAX, EraseKeys, ErasureDescription, ErasureId, ErasureProgress,
     ErasureStage, ErasureWait, FetchFrom, FindDead, ForgetDead, GivenKeys, JobKind, JobTask, KeyCounts,
-    KeyFindings, ListErasures, ReportErasure, ReportJob, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
-    TakeJob,
+    KeyFindings, ListErasures, PutQueue, ReportErasure, ReportJob, TOPIC_ERASURE_SEARCHES_MAX,
+    TOPIC_ERASURES_MAX, TakeJob,
 };
 
 use crate::maintenance::retention::{DAY, Log, MINUTE};
@@ -224,6 +226,26 @@ fn an_erasure_does_not_wait_for_an_object_of_another_topic_alone() {
     log.run(trim("2", 0, 5));
     searched(&mut log);
     assert_eq!(log.erasures()[0].stage, ErasureStage::Deletions);
+}
+
+#[test]
+fn an_erasure_in_a_cluster_with_queues_waits_for_a_cut_of_the_log_which_may_have_error_texts() {
+    for (level, wait) in [(16, ErasureWait::Orphans), (17, ErasureWait::LogCut)] {
+        let mut log = Log::shared(level, &[]);
+        log.run(Command::PutQueue(PutQueue {
+            queue: "q".parse().unwrap(),
+            topics: Some(vec![topic_ref("t").name]),
+            start: None,
+            config: BTreeMap::new(),
+            token: None,
+        }));
+        searched(&mut log);
+        assert_eq!(log.erasures()[0].waits_for, Some(wait));
+
+        log.writer.wait(DAY);
+        log.writer.renew_session();
+        assert_eq!(log.erasures()[0].stage, ErasureStage::Deletions);
+    }
 }
 
 #[test]
