@@ -60,7 +60,7 @@ async fn execute(
     let slices = parts.iter().flat_map(|part| part.slices.iter().map(|source| (part.on, source.slice)));
     let mut sources = Sources::read(maintenance, slices.collect(), Reads::Wide).await?;
 
-    // Other plans may come from a cluster that accepts only one part per partition.
+    // Other plans would name the same slices again, and each job would rewrite the intact ones.
     if plan.object_bytes_max.is_some() {
         if let Some(damage) = maintenance.bugs.source_damage() {
             sources.bytes_mut().for_each(damage);

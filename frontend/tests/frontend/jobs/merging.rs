@@ -276,6 +276,13 @@ async fn a_partition_with_damaged_batches_is_not_merged_but_others_are() {
     assert_eq!(records(&frontend, 1).await, before);
     let slices = frontend.get("/v1/topics/t?offsets=true").await.json();
     assert_eq!(frontend.store.calls(Verb::PutIfAbsent), 41, "{slices}");
+
+    // The other objects have dead bytes, whose erasure must not wait for the damaged one.
+    frontend.metadata.advance(Duration::from_hours(25));
+    worker(&frontend).work().await.unwrap_err();
+    assert_eq!(frontend.store.calls(Verb::PutIfAbsent), 42);
+    let intact = frontend.get("/v1/topics/t/partitions/0/records?offset=1&max_records=100").await.ok();
+    assert_eq!(intact["records"].as_array().unwrap().len(), 39);
     frontend.stop().await;
 }
 

@@ -111,7 +111,8 @@ impl MergePlanner {
         if origin == Origin::WideRound {
             crate::invariant::wide_round_planned(state, &parts);
         }
-        let is_divided = origin == Origin::WideRound && request.bytes_max.is_some();
+        // A worker splits the parts of such a plan at damaged slices, which would otherwise keep intact objects from their erasure.
+        let is_divided = origin != Origin::Other && request.bytes_max.is_some();
         Ok(MergePlan {
             log_time: now,
             incarnation,
