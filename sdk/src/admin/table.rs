@@ -143,6 +143,8 @@ pub enum TableRepairStep {
     Undo,
     /// Removes the [declarations](Admin::declare_table_columns) that no event has followed.
     Withdraw,
+    /// As [`Begin`](Self::Begin), which is refused after an erasure of keys. Declares that the source no longer has their rows.
+    BeginAfterErasure,
 }
 
 /// What the rows that are older than a new column have in it; see [`Admin::declare_table_columns`] and

@@ -16,6 +16,9 @@ pub(crate) struct Repair {
     /// Start a repair; then let Debezium take a snapshot, and run the command again without this option
     #[arg(long, conflicts_with_all = ["accept", "allow_empty", "new_columns"])]
     begin: bool,
+    /// Declare that the source no longer has the rows whose keys were erased; needed for --begin after an erasure
+    #[arg(long, requires = "begin")]
+    erased_in_source: bool,
     /// Declare that the source tables that have sent no snapshot since --begin are empty or dropped
     #[arg(long, conflicts_with_all = ["accept", "new_columns"])]
     allow_empty: bool,
@@ -36,13 +39,24 @@ pub(crate) struct Repair {
 
 impl Repair {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let Self { topic, begin, allow_empty, max_removed, accept, undo, columns, confirmation } = self;
+        let Self {
+            topic,
+            begin,
+            erased_in_source,
+            allow_empty,
+            max_removed,
+            accept,
+            undo,
+            columns,
+            confirmation,
+        } = self;
         let columns = columns.list();
         if !columns.is_empty() {
             return confirm(admin, &topic, &columns, confirmation, out).await;
         }
 
         let (step, action) = match max_removed {
+            _ if begin && erased_in_source => (TableRepairStep::BeginAfterErasure, "begin a repair"),
             _ if begin => (TableRepairStep::Begin, "begin a repair"),
             _ if accept => (TableRepairStep::Accept, "accept the rows"),
             _ if undo => (TableRepairStep::Undo, "undo the last repair"),
@@ -60,7 +74,7 @@ impl Repair {
         let repair = admin.repair_table(&topic, step).await?;
         if !removes_rows {
             return Ok(out.document(&repair, |TableRepair { rows, .. }| match step {
-                TableRepairStep::Begin => format!(
+                TableRepairStep::Begin | TableRepairStep::BeginAfterErasure => format!(
                     "began the repair of table {topic}: let Debezium take a snapshot of the source table, wait for its \
                      end, and run `carnax table repair {topic}`\n"
                 ),

@@ -52,6 +52,11 @@ impl Table {
         names.map(String::as_str).filter(|name| !name.is_empty()).collect()
     }
 
+    /// Whether keys were erased from it after it had exported change events.
+    pub fn has_erasure(&self) -> bool {
+        self.progress.lineage.as_ref().is_some_and(|lineage| lineage.has_erasure)
+    }
+
     /// The review that workers continue.
     pub fn review(&self) -> Option<&Review> {
         self.progress.lineage.as_ref()?.review.as_ref()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::{Extension, Json};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Deadline;
@@ -57,10 +58,12 @@ pub(crate) struct ConfirmedColumn {
 /// the rows that the last `finish` has removed, within `table.grace.ms`. `declare` announces the new columns of a
 /// migration before it runs, and `withdraw` removes the declarations that no event has followed. `confirm` gives older rows
 /// their values in new columns afterwards. `declare` and `confirm` also need the right to read the topic.
-#[derive(Debug, Clone, Copy, Deserialize, utoipa::ToSchema)]
+/// If keys were erased from the table, `begin_after_erasure` replaces `begin`. It declares that the source no longer has their rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TableRepairStep {
     Begin,
+    BeginAfterErasure,
     Finish,
     Accept,
     Confirm,
@@ -99,10 +102,15 @@ pub(crate) async fn repair(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Outcome, Failure> {
-    let step = read_document::<TableRepairRequest>(&api.services, body, &headers).await?.step()?;
+    let request: TableRepairRequest = read_document(&api.services, body, &headers).await?;
+    let may_return_erased_rows = request.step == TableRepairStep::Begin;
+    let step = request.step()?;
     let is_readable = check_reading(&caller, &topic, &step)?;
     let deadline = deadline.map(|Extension(Deadline(at))| at);
     let plan = api.tables.plan_repair(&topic, step.clone(), is_readable, deadline).await?;
+    if may_return_erased_rows && plan.table().has_erasure() {
+        return Err(erased_rows(&topic).into());
+    }
 
     let counts = ready(Ok(removal(&step, &plan)));
     let execution = async {
@@ -120,6 +128,16 @@ pub(crate) async fn repair(
         }))
     };
     Ok(mode.run(counts, execution).await?)
+}
+
+/// A snapshot consists of new records, and Carnax keeps nothing by which it could recognize erased keys among them.
+fn erased_rows(topic: &TopicRef) -> Problem {
+    let name = &topic.name;
+    let detail = format!(
+        "repair of table {name} not begun: keys were erased from it, and a snapshot would bring back their rows; delete these in \
+         the source, and run `carnax table repair {name} --begin --erased-in-source`"
+    );
+    Problem::new(ErrorCode::Conflict, detail)
 }
 
 fn removal(step: &RepairStep, plan: &RepairPlan) -> DryRun {
@@ -191,7 +209,7 @@ impl TableRepairRequest {
             _ if allow_empty || max_removed.is_some() => {
                 return Err(parameters::invalid("allow_empty and max_removed need the step finish"));
             }
-            TableRepairStep::Begin => RepairStep::Begin,
+            TableRepairStep::Begin | TableRepairStep::BeginAfterErasure => RepairStep::Begin,
             TableRepairStep::Accept => RepairStep::Accept,
             TableRepairStep::Confirm => RepairStep::Confirm(columns.collect::<Result<_, _>>()?),
             TableRepairStep::Declare => RepairStep::Declare(columns.collect::<Result<_, _>>()?),

@@ -75,3 +75,18 @@ async fn an_erasure_ends_the_way_back() {
     work_after(&source.frontend, Duration::from_secs(1)).await;
     source.expect_no_undo("erasure").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_after_an_erasure_begins_only_when_the_source_is_declared_clean() {
+    let mut source = Connector::after_wrong_repair().await;
+    source.frontend.post("/v1/topics/t/erasures", json!({"keys": [r#"{"id":1}"#]})).await;
+    work_after(&source.frontend, Duration::from_secs(1)).await;
+
+    let refused =
+        source.frontend.post("/v1/tables/t/repair", json!({"step": "begin"})).await.problem("conflict");
+    assert!(refused["detail"].as_str().unwrap().contains("--erased-in-source"), "{refused}");
+
+    source.repair("begin_after_erasure").await;
+    source.snapshot(&json!([[0], [2]]));
+    assert_eq!(source.finish(json!({})).await.ok()["rows"], 2);
+}
