@@ -23,7 +23,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::recording::RecordingStore;
-use crate::world::{START, SimulatedNetwork, now};
+use crate::world::{SimulatedNetwork, store_time};
 
 const ADDRESS: &str = "bucket:9000";
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -108,8 +108,7 @@ async fn handle(objects: &Objects, request: Request) -> Response {
                 more: page.more,
             })
         }
-        // As in a `Date` header, it has whole seconds.
-        Request::Time => Ok(Response::Time(START.saturating_add(Duration::from_secs(now().as_secs())))),
+        Request::Time => Ok(Response::Time(store_time())),
         Request::DeleteMany { keys } => {
             let deleted = objects.delete_many(&keys).await;
             Ok(Response::Deleted(

@@ -32,7 +32,7 @@ use tokio::time::sleep;
 pub(crate) use self::checker::check;
 pub(crate) use self::history::Recorder;
 use self::history::TOPICS;
-pub(crate) use self::site::{Site, Step};
+pub(crate) use self::site::Site;
 use crate::hosts::HostResult;
 use crate::scenario::failover::Failover;
 use crate::world::{SplitMix, now};

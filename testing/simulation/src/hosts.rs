@@ -30,6 +30,22 @@ pub(crate) const MIRROR_SOURCE: &str = "clients:9092";
 /// The result of a program on a simulated host.
 pub(crate) type HostResult = Result<(), Box<dyn std::error::Error>>;
 
+/// A change of a host, which only the owner of the simulation can make.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Step {
+    Restart(&'static str),
+    Kill(&'static str),
+}
+
+impl Step {
+    pub(crate) fn apply(self, sim: &mut turmoil::Sim<'_>) {
+        match self {
+            Self::Restart(host) => sim.bounce(host),
+            Self::Kill(host) => sim.crash(host),
+        }
+    }
+}
+
 /// A metadata node. Its fields are kept after a crash.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeHost {
@@ -230,7 +246,7 @@ pub(crate) fn plaintext() -> ClusterTlsSettings {
     ClusterTlsSettings { plaintext_between_machines: true, ..ClusterTlsSettings::default() }
 }
 
-fn node_addresses(nodes: &[&str]) -> Vec<String> {
+pub(crate) fn node_addresses(nodes: &[&str]) -> Vec<String> {
     nodes.iter().map(|name| format!("{name}:7001")).collect()
 }
 

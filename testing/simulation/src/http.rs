@@ -47,6 +47,12 @@ impl Failure {
     }
 }
 
+impl std::fmt::Display for Call {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {} {}", self.method, self.path, String::from_utf8_lossy(&self.body))
+    }
+}
+
 impl Call {
     pub(crate) fn get(path: String) -> Self {
         Self {

@@ -48,6 +48,10 @@ struct Arguments {
     #[arg(long, value_parser = PossibleValuesParser::new(BUGS.map(|(name, _)| name)))]
     bug: Option<String>,
 
+    /// Keep the clusters of conservation seeds at the feature level of the previous release, whose losses they must find
+    #[arg(long)]
+    hold_level: bool,
+
     /// Number of seeds to run at the same time
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -119,16 +123,16 @@ const BUGS: [(&str, Bug); 48] = [
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
     match arguments.seed {
-        Some(seed) => run_seed(seed, arguments.bug.as_deref()),
+        Some(seed) => run_seed(seed, &arguments),
         None => run_seeds(&arguments),
     }
 }
 
 #[expect(clippy::print_stdout, reason = "the verdict is the output of this program")]
-fn run_seed(seed: u64, bug: Option<&str>) -> anyhow::Result<ExitCode> {
+fn run_seed(seed: u64, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     LogSettings::default().start("off")?;
-    let bug = BUGS.iter().find(|(name, _)| Some(*name) == bug).map(|(_, bug)| *bug);
-    let verdict = carnax_simulation::run(seed, bug)?;
+    let bug = BUGS.iter().find(|(name, _)| Some(*name) == arguments.bug.as_deref()).map(|(_, bug)| *bug);
+    let verdict = carnax_simulation::run(seed, bug, arguments.hold_level)?;
     println!("{}", verdict.scenario);
     println!("{}", verdict.summary);
     for breach in &verdict.breaches {
@@ -150,7 +154,7 @@ fn run_seeds(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             && (arguments.all || broken.load(Ordering::Relaxed) == 0)
         {
             let Some(seed) = seeds.lock().unwrap_or_else(PoisonError::into_inner).next() else { break };
-            let output = run_in_new_process(seed, arguments.bug.as_deref())?;
+            let output = run_in_new_process(seed, arguments)?;
             let text = String::from_utf8_lossy(&output.stdout);
             let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
             sum.add("seeds", 1);
@@ -190,11 +194,12 @@ fn run_seeds(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(if broken == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn run_in_new_process(seed: u64, bug: Option<&str>) -> anyhow::Result<Output> {
+fn run_in_new_process(seed: u64, arguments: &Arguments) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("--seed").arg(seed.to_string());
-    if let Some(bug) = bug {
+    if let Some(bug) = &arguments.bug {
         command.arg("--bug").arg(bug);
     }
+    command.args(arguments.hold_level.then_some("--hold-level"));
     command.output().with_context(|| format!("failed to start seed {seed}"))
 }

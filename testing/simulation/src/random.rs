@@ -25,6 +25,11 @@ impl SplitMix {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
+    /// An element of a list that is not empty.
+    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.index(choices.len())]
+    }
+
     /// Returns true with this probability.
     pub(crate) fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1_000) < per_mille

@@ -15,7 +15,7 @@ use crate::scenario::NODES;
 use crate::world::{START, SeededEntropy, SimulatedClock, now};
 
 /// No former node is running.
-const SETTLE_MS: u64 = 100;
+pub(crate) const SETTLE_MS: u64 = 100;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until `lost_at`, and restores the cluster on the disk of its first node.

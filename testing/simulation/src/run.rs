@@ -1,6 +1,7 @@
 //! Runs one seed and returns the verdict.
 
 mod clients;
+mod conservation;
 mod failover;
 mod faults;
 mod lasting;
@@ -24,6 +25,7 @@ use crate::history::{AppendOutcome, CleanupTopic, History, Recorder};
 use crate::hosts::{FrontendHost, NodeHost};
 use crate::process::{Process, Program};
 use crate::scenario::combined::{Limit, UNFINISHED_TOTAL_MAX};
+use crate::scenario::conservation::Conservation;
 use crate::scenario::failover::Failover;
 use crate::scenario::pipeline::EXPIRY_DELAY;
 use crate::scenario::progress::Progress;
@@ -62,9 +64,11 @@ pub enum Bug {
 
 /// Runs one seed. At most one per process, because the random numbers of openraft are seeded for the whole process.
 ///
+/// With `holds_level`, the cluster of a conservation seed stays at the feature level of the previous release.
+///
 /// # Errors
-/// A simulation was run in this process before.
-pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
+/// A simulation was run in this process before, or a seed of another kind must hold its level.
+pub fn run(seed: u64, bug: Option<Bug>, holds_level: bool) -> anyhow::Result<Verdict> {
     let frontend_bug = match bug {
         Some(Bug::Frontend(bug)) => Some(bug),
         Some(Bug::State(bug)) => {
@@ -73,6 +77,10 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
         }
         None => None,
     };
+    if let Some(plan) = Conservation::draw(seed) {
+        return conservation::run(&plan, holds_level);
+    }
+    anyhow::ensure!(!holds_level, "seed {seed} cannot hold its level: it is no conservation seed");
     if let Some(plan) = Failover::draw(seed) {
         return failover::run(&plan);
     }

@@ -5,6 +5,7 @@
 
 mod clocks;
 pub(crate) mod combined;
+pub(crate) mod conservation;
 pub(crate) mod failover;
 mod fault;
 mod feature;

@@ -5,7 +5,7 @@ pub(crate) mod resets;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ impl SimulatedClock {
 impl Clock for SimulatedClock {
     fn wall(&self) -> Timestamp {
         let skew = self.skew_millis.load(Ordering::Relaxed);
-        Timestamp::from_millis(START.saturating_add(now()).millis().saturating_add(skew))
+        Timestamp::from_millis(wall().millis().saturating_add(skew))
     }
 
     fn monotonic(&self) -> Duration {
@@ -181,6 +181,23 @@ pub(crate) fn admin_token() -> Option<&'static str> {
 /// The simulated time since the start, the same on all hosts.
 pub(crate) fn now() -> Duration {
     turmoil::sim_elapsed().or_else(process::now).unwrap_or_default()
+}
+
+static SKIPPED_MILLIS: AtomicU64 = AtomicU64::new(0);
+
+/// Moves all wall clocks forward, including that of the object store. Monotonic clocks ignore it, as they do a sleep.
+pub(crate) fn skip(duration: Duration) {
+    SKIPPED_MILLIS.fetch_add(duration.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+}
+
+/// The true date and time.
+pub(crate) fn wall() -> Timestamp {
+    START.saturating_add(now() + Duration::from_millis(SKIPPED_MILLIS.load(Ordering::Relaxed)))
+}
+
+/// The time of the object store. As in a `Date` header, it has whole seconds.
+pub(crate) fn store_time() -> Timestamp {
+    Timestamp::from_millis(wall().millis() / 1_000 * 1_000)
 }
 
 /// The random numbers of a host.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_core::time::Timestamp;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
     GetRange, ListPage, MemoryStore, ObjectHead, ObjectStore, ObjectStoreError, Payload, StoreFuture, Version,
@@ -13,7 +14,7 @@ use futures::future::BoxFuture;
 
 use super::{contents, table_file};
 use crate::history::Recorder;
-use crate::world::{SeededEntropy, SplitMix, now};
+use crate::world::{SeededEntropy, SplitMix, now, store_time};
 
 /// The faults are injected above this store, so that it records also operations whose response is lost.
 #[derive(Debug)]
@@ -77,6 +78,10 @@ impl ObjectStore for RecordingStore {
             }
             deleted
         })
+    }
+
+    fn time<'a>(&'a self, _key: &'a str) -> StoreFuture<'a, Option<Timestamp>> {
+        Box::pin(async { Ok(Some(store_time())) })
     }
 
     fn take_requests(&self) -> StoreRequests {

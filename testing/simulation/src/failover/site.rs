@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::history::Recorder;
 use super::store::Bucket;
-use crate::hosts::{HostResult, plaintext};
+use crate::hosts::{HostResult, Step, plaintext};
 use crate::scenario::BACKUP_INTERVAL_MS;
 use crate::scenario::failover::Failover;
 use crate::sqs::host::RemoteQueues;
@@ -28,13 +28,6 @@ use crate::world::{SeededEntropy, SimulatedClock, now};
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The time in which the last responses of stopped nodes reach the writers.
 const STOP_DURATION: Duration = Duration::from_millis(300);
-
-/// A change of a host, which only the owner of the simulation can make.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Step {
-    Restart(&'static str),
-    Kill(&'static str),
-}
 
 #[derive(Debug)]
 pub(crate) struct Site {

@@ -19,7 +19,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::sleep;
 
 use crate::clients::{self, create_topic, retry};
-use crate::history::pipeline::Log;
+use crate::history::pipeline::{Log, Position, Record};
 use crate::history::tables::{Event, EventAppend, Load, TableFile, TableHistory};
 use crate::history::{Recorder, Value};
 use crate::hosts::HostResult;
@@ -210,11 +210,21 @@ pub(crate) async fn values(
     token: Option<String>,
     recorder: &Recorder,
 ) -> Result<Vec<Value>, String> {
+    let rows = rows(frontend, topic, token, recorder).await?.unwrap_or_default();
+    Ok(rows.iter().map(|(_, record)| record.value).collect())
+}
+
+/// As [`values`], with their positions. Returns none if the request has failed.
+pub(crate) async fn rows(
+    frontend: &str,
+    topic: &'static str,
+    token: Option<String>,
+    recorder: &Recorder,
+) -> Result<Option<Vec<(Position, Record)>>, String> {
+    let Some(key) = locate(frontend, load_call(topic).token(token)).await else { return Ok(None) };
     let mut load = Load { topic, ..Load::default() };
-    if let Some(key) = locate(frontend, load_call(topic).token(token)).await {
-        add_file(&mut load, &key, &recorder.lock().tables)?;
-    }
-    Ok(load.rows.iter().map(|(_, record)| record.value).collect())
+    add_file(&mut load, &key, &recorder.lock().tables)?;
+    Ok(Some(load.rows))
 }
 
 fn load_call(topic: &str) -> Call {

@@ -7,7 +7,7 @@ use carnax_metadata_state::invariant;
 use turmoil::Sim;
 
 use super::{PROGRESS_INVARIANT_INTERVAL, Verdict, seed_elections};
-use crate::failover::{self, Recorder, Site, Step};
+use crate::failover::{self, Recorder, Site};
 use crate::scenario::failover::Failover;
 use crate::world;
 
@@ -63,12 +63,7 @@ fn add_hosts(sim: &mut Sim<'_>, site: &Rc<Site>) {
 
 fn run_to_end(sim: &mut Sim<'_>, sites: &[Rc<Site>]) -> turmoil::Result {
     while !sim.step()? {
-        for step in sites.iter().flat_map(|site| site.steps.take()) {
-            match step {
-                Step::Restart(host) => sim.bounce(host),
-                Step::Kill(host) => sim.crash(host),
-            }
-        }
+        sites.iter().flat_map(|site| site.steps.take()).for_each(|step| step.apply(sim));
     }
     Ok(())
 }

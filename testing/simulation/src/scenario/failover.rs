@@ -79,7 +79,7 @@ impl Failover {
             return None;
         }
 
-        let per_mille = pick(random, &[0, 0, 2, 8]);
+        let per_mille = random.pick(&[0, 0, 2, 8]);
         let store_faults = FaultRates {
             before_per_mille: per_mille,
             throttled_per_mille: 0,
@@ -109,7 +109,7 @@ impl Incident {
             6..=10 => {
                 Self::TwoOperators { killed_after, sessions: [Session::draw(random), Session::draw(random)] }
             }
-            11..=13 => Self::Restart { older_folders: pick(random, &[0, 1, 2, 3, 3, 3]), start },
+            11..=13 => Self::Restart { older_folders: random.pick(&[0, 1, 2, 3, 3, 3]), start },
             14 => Self::Restore { nodes_run: random.chance(500) },
             _ => Self::LargePacketsDropped,
         }
@@ -138,11 +138,7 @@ impl Session {
         Self {
             delay: random.between(Duration::ZERO, Duration::from_millis(1_500)),
             commands,
-            slow_document: random.chance(600).then(|| pick(random, documents)),
+            slow_document: random.chance(600).then(|| random.pick(documents)),
         }
     }
-}
-
-fn pick<T: Copy>(random: &mut SplitMix, choices: &[T]) -> T {
-    choices[random.index(choices.len())]
 }

@@ -1,6 +1,7 @@
 //! Selects seeds by what happens in them.
 
 use super::combined::Limit;
+use super::conservation::Conservation;
 use super::failover::{Failover, Incident};
 use super::{FRONTENDS, Fault, INPUT, InlineLimits, KAFKA_TOPIC, NODES, Scenario};
 use crate::world::is_quorum_topic;
@@ -103,11 +104,16 @@ pub enum Feature {
     ReturningPrimary,
     /// The same with a leader whose large packets are dropped
     LargePackets,
+    /// Weeks with default settings, in which nothing expires early or returns; all seeds from 41,000,000 to 41,999,999
+    Conservation,
 }
 
 impl Feature {
     /// Whether a seed has the feature.
     pub fn is_in(self, seed: u64) -> bool {
+        if Conservation::draw(seed).is_some() {
+            return self == Self::Conservation;
+        }
         if let Some(plan) = Failover::draw(seed) {
             return plan.incidents.iter().any(|incident| self.is_in_incident(incident));
         }

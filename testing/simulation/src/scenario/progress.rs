@@ -113,7 +113,7 @@ impl Scenario {
         let inline =
             InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000, is_rate_of_nodes: false };
         let mut base = Self::draw_base(seed);
-        base.log.entries_kept = pick(random, &LOG_ENTRIES_KEPT);
+        base.log.entries_kept = random.pick(&LOG_ENTRIES_KEPT);
         Some(Self {
             faults_end: DURATION_MAX,
             tick: Duration::from_millis(10),
@@ -162,11 +162,11 @@ impl Progress {
     }
 
     fn draw(random: &mut SplitMix) -> Self {
-        let voters = &VOTERS[..pick(random, &[3, 5])];
+        let voters = &VOTERS[..random.pick(&[3, 5])];
         let order = shuffled(random, voters.to_vec());
         let faulty = order[..if random.chance(800) { voters.len() / 2 } else { 1 }].to_vec();
         let has_slow_syncs = random.chance(120);
-        let leader = if has_slow_syncs || random.chance(700) { faulty[0] } else { pick(random, voters) };
+        let leader = if has_slow_syncs || random.chance(700) { faulty[0] } else { random.pick(voters) };
         let mut plan = Self {
             voters,
             leader,
@@ -196,7 +196,7 @@ impl Progress {
         for host in plan.faulty.iter().copied().chain(FRONTENDS) {
             let is_wrong = |it: &LastingFault| matches!(it, LastingFault::WrongClock(of, _) if *of == host);
             if random.chance(120) && !plan.faults.iter().any(is_wrong) {
-                plan.faults.push(LastingFault::WrongClock(host, pick(random, &CLOCK_ERRORS_SECONDS)));
+                plan.faults.push(LastingFault::WrongClock(host, random.pick(&CLOCK_ERRORS_SECONDS)));
             }
         }
         plan
@@ -204,19 +204,19 @@ impl Progress {
 
     fn draw_node_fault(&self, random: &mut SplitMix, node: Host) -> LastingFault {
         let all = self.servers_except(node);
-        let inbound = pick(random, &[LinkFault::InboundDropped, LinkFault::InboundRefused]);
+        let inbound = random.pick(&[LinkFault::InboundDropped, LinkFault::InboundRefused]);
         match random.below(20) {
             0..2 => LastingFault::Links(node, inbound, all),
             2..4 => LastingFault::Links(node, inbound, FRONTENDS.to_vec()),
             4..11 => {
-                let outbound = pick(random, &[LinkFault::OutboundDropped, LinkFault::OutboundRefused]);
-                let packets = pick(random, &[LinkFault::ReceivesNoPackets, LinkFault::SendsNoPackets]);
+                let outbound = random.pick(&[LinkFault::OutboundDropped, LinkFault::OutboundRefused]);
+                let packets = random.pick(&[LinkFault::ReceivesNoPackets, LinkFault::SendsNoPackets]);
                 let others = match random.below(4) {
                     0 => all,
                     1 => all.into_iter().filter(|other| !FRONTENDS.contains(other)).collect(),
                     _ => some_of(random, all),
                 };
-                LastingFault::Links(node, pick(random, &[inbound, outbound, packets, LinkFault::Cut]), others)
+                LastingFault::Links(node, random.pick(&[inbound, outbound, packets, LinkFault::Cut]), others)
             }
             11 => {
                 let latency = random.between(Duration::from_millis(100), Duration::from_millis(1_500));
@@ -225,7 +225,7 @@ impl Progress {
             12..15 => draw_stop(random, node),
             15 => LastingFault::SlowDisk(node, seconds(random, 1, 5)),
             16..18 => LastingFault::HangingDisk(node),
-            _ => LastingFault::WrongClock(node, pick(random, &CLOCK_ERRORS_SECONDS)),
+            _ => LastingFault::WrongClock(node, random.pick(&CLOCK_ERRORS_SECONDS)),
         }
     }
 }
@@ -240,7 +240,7 @@ impl fmt::Display for Progress {
 }
 
 fn draw_stop(random: &mut SplitMix, host: Host) -> LastingFault {
-    pick(random, &[LastingFault::Killed, LastingFault::PoweredOff, LastingFault::Paused])(host)
+    random.pick(&[LastingFault::Killed, LastingFault::PoweredOff, LastingFault::Paused])(host)
 }
 
 fn draw_commands(random: &mut SplitMix, voters: &[Host], faulty: &[Host]) -> Vec<Command> {
@@ -255,20 +255,16 @@ fn draw_commands(random: &mut SplitMix, voters: &[Host], faulty: &[Host]) -> Vec
         Command::DeleteTopic,
         Command::Upgrade,
         Command::TransferLeader(None),
-        Command::TransferLeader(Some(pick(random, voters))),
-        Command::TransferLeader(Some(pick(random, faulty))),
+        Command::TransferLeader(Some(random.pick(voters))),
+        Command::TransferLeader(Some(random.pick(faulty))),
         Command::AddNode,
-        Command::RemoveNode(pick(random, if can_spare_healthy_voter { voters } else { faulty })),
+        Command::RemoveNode(random.pick(if can_spare_healthy_voter { voters } else { faulty })),
     ];
     let mut commands = shuffled(random, all);
     commands.truncate(COMMANDS_PER_SEED);
     // After a removal, the leader would promote the spare node without a command.
     commands.sort_by_key(|command| *command != Command::AddNode);
     commands
-}
-
-fn pick<T: Copy>(random: &mut SplitMix, items: &[T]) -> T {
-    items[random.index(items.len())]
 }
 
 fn shuffled<T>(random: &mut SplitMix, mut items: Vec<T>) -> Vec<T> {

@@ -1,0 +1,25 @@
+//! The state of the only client. The other modules add its operations and checks.
+
+use std::rc::Rc;
+
+use super::cluster::Cluster;
+use super::model::Model;
+use crate::random::SplitMix;
+use crate::scenario::conservation::Conservation;
+
+pub(super) struct User {
+    pub(super) plan: Conservation,
+    pub(super) cluster: Rc<Cluster>,
+    pub(super) model: Model,
+    pub(super) random: SplitMix,
+}
+
+impl User {
+    pub(super) fn new(plan: Conservation, cluster: Rc<Cluster>) -> Self {
+        Self { model: Model::new(&plan), random: SplitMix(plan.seed ^ 0x05e2), plan, cluster }
+    }
+
+    pub(super) fn count(&self, event: &'static str) {
+        self.cluster.recorder.count(event);
+    }
+}
