@@ -2,6 +2,7 @@
 //!
 //! A merge pays off if the merged slice outlives the objects that it replaces, which are kept for `delete.grace.ms`.
 //! Records that expire earlier would only be stored twice until then. They are merged nevertheless if memory is scarce.
+//! So are those with most of their time ahead, because readers would otherwise need a request for each append.
 //! Records that are held beyond their expiry are expected to stay.
 
 use carnax_core::offset::Offset;
@@ -13,7 +14,11 @@ use crate::answer::unexpired::first_unexpired;
 use crate::log::topic::PartitionRef;
 use crate::maintenance::retention::Age;
 
-/// The first offset that is worth merging: retention will remove all records below it within `delete.grace.ms`.
+/// Merges skip at most the last part in this many of a retention.
+const SKIPPED_FRACTION: u32 = 4;
+
+/// The first offset that is worth merging: retention will remove all records below it within `delete.grace.ms`, and they are
+/// in the last quarter of their retention.
 pub(super) fn first_lasting(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Offset {
     let (config, partition) = (&of.topic.typed, of.partition);
     if !config.cleanup_delete || !state.merges_can_wait() {
@@ -21,12 +26,15 @@ pub(super) fn first_lasting(state: &State, of: PartitionRef<'_>, now: Timestamp)
     }
     let grace = state.settings.typed.delete_grace;
     let by_age = config.retention.map(|retention| {
-        first_unexpired(state, partition, retention, state.deletion_time(now).saturating_add(grace))
+        let soon = grace.min(retention / SKIPPED_FRACTION);
+        let time = state.retention_time(now, Some(retention)).saturating_add(soon);
+        first_unexpired(state, partition, retention, time)
     });
     let by_bytes = config.retention_bytes.map(|kept| {
         // The same number of bytes is expected to arrive as in the last period of this length.
         let recent = partition.slices.first_reaching(now.saturating_sub(grace));
         let arriving = recent.map_or(0, |first| partition.slices.bytes_from(first.base));
+        let arriving = arriving.min(kept / u64::from(SKIPPED_FRACTION));
         let removed = partition.slices.summary().bytes.saturating_add(arriving).saturating_sub(kept);
         partition.slices.first_beyond(removed).map_or(partition.end, |slice| slice.base)
     });

@@ -78,7 +78,22 @@ fn heavy_records_that_newer_ones_will_soon_displace_are_not_merged() {
     writer.wait(20 * MINUTE);
     assert_eq!(planned(&writer).unwrap().0, 0, "no more appends");
     append(&mut writer, 800, 1);
-    assert_eq!(planned(&writer), None, "80,000 bytes arrive in 15 minutes");
+    assert_eq!(
+        planned(&writer).unwrap().0,
+        990,
+        "80,000 bytes arrive in 15 minutes, of which a quarter counts"
+    );
+}
+
+#[test]
+fn records_with_a_retention_below_the_grace_period_are_merged_until_its_last_quarter() {
+    let mut writer = writer(&[("retention.ms", "600000")]);
+    append(&mut writer, 32, 1);
+    assert_eq!(planned(&writer), Some((0, 32)));
+    writer.wait(7 * MINUTE);
+    assert_eq!(planned(&writer), Some((0, 32)));
+    writer.wait(MINUTE);
+    assert_eq!(planned(&writer), None);
 }
 
 #[test]
