@@ -147,6 +147,8 @@ settings! {
     "compact.interval.ms" => compact_interval: Duration = limits::COMPACT_INTERVAL, level 5, 1_000..=366 * DAY;
     "delete.grace.ms" => delete_grace: Duration = limits::DELETE_GRACE, level 5, 1_000..=366 * DAY;
     /// A log time, or 0.
+    "delete.late.until.ms" => delete_late_until: u64 = 0, level 17, 0..=i64::MAX.unsigned_abs();
+    /// A log time, or 0.
     "delete.paused.at.ms" => delete_paused_at: u64 = 0, level 15, 0..=i64::MAX.unsigned_abs();
     /// A log time, or 0.
     "delete.paused.until.ms" => delete_paused_until: u64 = 0, level 15, 0..=i64::MAX.unsigned_abs();

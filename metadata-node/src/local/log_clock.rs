@@ -23,16 +23,13 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::is_time_known;
+use carnax_metadata_state::{State, is_time_known};
 use carnax_rpc::concern::ClockOffset;
 
 pub(crate) use witness::{Dispute, Reading, Witness};
 
 /// A difference must last this long before log time follows it.
 pub(crate) const CONFIRMATION: Duration = Duration::from_secs(3);
-/// If log time may be behind by more than this during a dispute, commands that store their time are refused. Stores refuse the
-/// signatures of clocks with such an error, so a store whose own clock drifts stops nothing that would otherwise work.
-const DISPUTED_LATENESS_MAX: Duration = Duration::from_secs(15 * 60);
 /// A step up to this size needs no confirmation.
 const SMALL_STEP: Duration = Duration::from_secs(1);
 /// The clock of a peer seems late by the latency of its message. Up to this much, it counts as equal to our own.
@@ -56,6 +53,8 @@ pub(crate) struct LogClock {
     witness: Witness,
     /// The time of the majority at the last comparison.
     voters: Option<Reading>,
+    /// Whether the known clocks were too few to show that log time is not late.
+    is_undecided: bool,
     /// The correction that waits for the witness: its target.
     unwitnessed: Option<Timestamp>,
     behind: Difference,
@@ -101,6 +100,7 @@ impl LogClock {
             has_agreed: false,
             witness: Witness::Unknown,
             voters: None,
+            is_undecided: false,
             unwitnessed: None,
             behind: Difference::default(),
             ahead: Difference::default(),
@@ -138,6 +138,8 @@ impl LogClock {
         self.compared = bounds.map(|_| own);
         self.voters = bounds
             .map(|(earliest, latest)| Reading { time: counted.max(earliest).min(latest), at: own.monotonic });
+        self.is_undecided = bounds
+            .is_some_and(|(earliest, latest)| latest.since(counted.max(earliest)) > ClockOffset::TOLERANCE);
 
         let target = self.voters.map_or(Some(counted), |voters| self.witness.target(counted, voters));
         self.unwitnessed = self.voters.filter(|_| target.is_none()).map(|voters| voters.time);
@@ -177,8 +179,25 @@ impl LogClock {
     }
 
     /// The contradiction between the store and the majority at the last comparison.
+    ///
+    /// After a start with a missing voter, one late clock keeps log time from reaching the present. A store that is ahead too
+    /// shows that, but cannot move log time: it may share its clock with the other voter.
     pub(crate) fn dispute(&self) -> Option<Dispute> {
-        self.witness.dispute(self.voters?)
+        let voters = self.voters?;
+        let is_unconfirmed = self.is_undecided && !self.has_agreed;
+        self.witness.dispute(voters).or_else(|| self.witness.ahead_of(voters).filter(|_| is_unconfirmed))
+    }
+
+    /// Whether the records that are appended may get a late time; `None` while that is unknown, or appends are refused.
+    pub(crate) fn may_be_late(&self) -> Option<bool> {
+        self.ahead()?;
+        match self.dispute() {
+            Some(dispute) => {
+                let lateness = self.latest(dispute).since(Timestamp::EPOCH.saturating_add(self.counted));
+                Some(lateness > ClockOffset::TOLERANCE)
+            }
+            None => (self.has_agreed && !matches!(self.witness, Witness::Unknown)).then_some(false),
+        }
     }
 
     /// The log time, or a later estimate as far as the witness allows it.
@@ -200,7 +219,7 @@ impl LogClock {
             || self.unwitnessed > Some(counted)
             || self
                 .dispute()
-                .is_some_and(|dispute| self.latest(dispute).since(counted) > DISPUTED_LATENESS_MAX)
+                .is_some_and(|dispute| self.latest(dispute).since(counted) > State::LOG_TIME_LATENESS_MAX)
     }
 
     /// The latest time that may be the right one. After a downtime, a late store looks the same as voters that are ahead.

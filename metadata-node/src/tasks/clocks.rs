@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use carnax_core::object_key::INCARNATION;
 use carnax_core::problem::Problem;
-use carnax_core::time::Utc;
-use carnax_metadata_state::Command;
+use carnax_core::time::{Timestamp, Utc};
 use carnax_metadata_state::deliberate_bugs::{DeliberateBug, makes};
+use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_platform::log_repeated;
+use carnax_rpc::AlterSettings;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
@@ -25,6 +26,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const DISPUTE_PERIOD: Duration = Duration::from_secs(60);
 /// The same while the contradiction stops appends.
 const OUTAGE_PERIOD: Duration = Duration::from_secs(5);
+/// The value of `delete.late.until.ms` while log time may still be late.
+const NO_END: Timestamp = Timestamp::from_millis(i64::MAX);
 
 /// Runs until `shutdown`.
 pub(crate) async fn run(handle: Handle, shutdown: CancellationToken) {
@@ -93,6 +96,29 @@ async fn ask_store(handle: &Handle, voters: Reading) -> Result<Witness, String> 
 
 async fn lead(handle: &Handle) -> Result<(), Problem> {
     handle.compare_clocks_as_leader().await?;
+    update_pause(handle).await?;
+    note_lateness(handle).await
+}
+
+/// Stores that records may get a late time, and when that has ended. Retention then keeps them longer.
+async fn note_lateness(handle: &Handle) -> Result<(), Problem> {
+    if handle.feature_level() < FeatureLevel::AGE_FROM_APPEND {
+        return Ok(());
+    }
+
+    let is_noted = handle.raft().state().state.late_until() == Some(NO_END);
+    let (now, may_be_late) = handle.stamper().with(|clock, own| (clock.stamp(own), clock.may_be_late()));
+    let until = match may_be_late {
+        Some(true) if !is_noted => NO_END,
+        Some(false) if is_noted => now,
+        _ => return Ok(()),
+    };
+
+    let entries = [("delete.late.until.ms".to_owned(), Some(until.millis().to_string()))].into();
+    handle.propose(Command::AlterSettings(AlterSettings { entries })).await.map(drop)
+}
+
+async fn update_pause(handle: &Handle) -> Result<(), Problem> {
     let view = handle.raft().state();
     let stored = DeletionPause::of(&view.state);
     let (now, jump, ahead) =

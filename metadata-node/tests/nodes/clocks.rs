@@ -9,8 +9,8 @@ use carnax_object_store::Verb;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::concern::ListConcerns;
 use carnax_rpc::{
-    AlterSettings, DeleteTopic, DescribeTopic, ExchangeNotices, FindDead, FindToken, ListDeletedTopics,
-    OpenSession, TopicRef,
+    AlterSettings, DeleteTopic, DescribeSettings, DescribeTopic, ExchangeNotices, FindDead, FindToken,
+    ListDeletedTopics, OpenSession, TopicRef,
 };
 use carnax_test_support::{TestClock, simulate, wait_until};
 
@@ -281,6 +281,27 @@ fn a_wrong_clock_of_the_store_moves_nothing_and_its_correction_is_noticed() {
         tokio::time::sleep(Duration::from_secs(60)).await;
         until_healthy(&cluster).await;
         assert_eq!(days_ahead(&cluster).await, 0);
+    });
+}
+
+#[test]
+fn the_leader_stores_until_when_records_may_have_got_a_late_time() {
+    simulate(async {
+        let (mut cluster, store_clock) = with_witness(1).await;
+        let late_until = async |cluster: &TestCluster| {
+            let entries = cluster.call(DescribeSettings {}).await.unwrap().entries;
+            entries.get("delete.late.until.ms").map(|millis| millis.parse::<i64>().unwrap())
+        };
+        assert_eq!(late_until(&cluster).await, None);
+
+        store_clock.set_wall_ahead_millis(600_000);
+        restart(&mut cluster, 0).await;
+        wait_until("the start", async || late_until(&cluster).await == Some(i64::MAX)).await;
+
+        let corrected = TestClock::now().millis() + 600_000;
+        cluster.set_clock_error(0, 600_000);
+        wait_until("the end", async || late_until(&cluster).await != Some(i64::MAX)).await;
+        assert!(late_until(&cluster).await >= Some(corrected));
     });
 }
 

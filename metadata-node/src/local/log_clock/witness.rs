@@ -67,15 +67,25 @@ impl Witness {
     /// The monotonic clock stands still during a sleep, so an answer only contradicts the time about which the store was asked.
     pub(super) fn dispute(self, voters: Reading) -> Option<Dispute> {
         let Self::Answered { voters: asked, store } = self else { return None };
-        (asked.agrees_with(voters) && !asked.agrees_with(store)).then(|| Dispute {
-            voters: voters.time,
-            store: store.advanced(voters.at),
-            age: voters.at.saturating_sub(store.at),
-        })
+        (asked.agrees_with(voters) && !asked.agrees_with(store)).then(|| Dispute::new(voters, store))
+    }
+
+    /// The contradiction if the store is ahead of the voters. A sleep cannot cause one, because it only makes the answer late.
+    pub(super) fn ahead_of(self, voters: Reading) -> Option<Dispute> {
+        let Self::Answered { store, .. } = self else { return None };
+        Some(Dispute::new(voters, store)).filter(|dispute| dispute.store.since(voters.time) > UNWITNESSED_MAX)
     }
 }
 
 impl Dispute {
+    fn new(voters: Reading, store: Reading) -> Self {
+        Self {
+            voters: voters.time,
+            store: store.advanced(voters.at),
+            age: voters.at.saturating_sub(store.at),
+        }
+    }
+
     /// Moves log time forward to a time that both have reached, or back to one that neither has passed.
     fn common_time(self, log_time: Timestamp) -> Timestamp {
         let reached = self.voters.min(self.store);

@@ -16,7 +16,8 @@ const PAGE_GROUPS: u32 = 1_000;
 const ENDS_PAUSE: &str =
     "deletions resume earlier, and remove everything that has expired during their pause";
 /// The settings whose reduction removes something that cannot be counted.
-const NOTES: [(&str, &str); 4] = [
+const NOTES: [(&str, &str); 5] = [
+    ("delete.late.until.ms", "records that were appended while the clocks disagreed can expire early"),
     ("delete.paused.at.ms", ENDS_PAUSE),
     ("delete.paused.until.ms", ENDS_PAUSE),
     ("delete.grace.ms", "objects of earlier times are deleted, which `restore --until` needs"),

@@ -233,3 +233,27 @@ fn resetting_the_limit_of_future_timestamps_restores_its_default() {
         }
     }
 }
+
+#[test]
+fn records_that_may_have_a_late_time_stay_longer_and_later_ones_do_not() {
+    let mut log = Log::new(FeatureLevel::CURRENT.0, &[("retention.ms", "60000")]);
+    let late_until = |log: &mut Log, millis: i64| {
+        log.writer.alter_settings(&[("delete.late.until.ms", Some(&millis.to_string()))]).unwrap();
+    };
+    late_until(&mut log, i64::MAX);
+    log.append(&[START]);
+    assert_eq!(log.start_after(16 * MINUTE), 0);
+    assert_eq!(log.start_after(16 * MINUTE + 1), 1);
+
+    // Log time steps forward by ten minutes just after an append.
+    log.writer.renew_session();
+    log.append(&[START]);
+    log.writer.wait(10 * MINUTE);
+    late_until(&mut log, START + 26 * MINUTE + 1);
+    assert_eq!(log.start_after(27 * MINUTE), 1);
+
+    log.writer.renew_session();
+    log.append(&[START]);
+    assert_eq!(log.start_after(28 * MINUTE), 2);
+    assert_eq!(log.start_after(28 * MINUTE + 1), 3);
+}
