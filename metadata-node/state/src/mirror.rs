@@ -7,12 +7,15 @@ use std::time::Duration;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::name::GroupName;
 use carnax_core::time::Timestamp;
-use carnax_rpc::TopicDescription;
 use carnax_rpc::acl::Acl;
 use carnax_rpc::mirror::{
     Mirror, MirrorId, MirroredGroup, MirroredPartition, MirroredTopic, Phase, TopicMirror,
 };
+use carnax_rpc::{TopicConfig, TopicDescription};
 use imbl::{OrdMap, OrdSet};
+
+use crate::feature_level::FeatureLevel;
+use crate::log::topic::PartitionRef;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Mirrors {
@@ -47,6 +50,18 @@ impl Mirrors {
     /// The row of a topic that is not promoted.
     pub(crate) fn following(&self, topic: TopicId) -> Option<&Row> {
         self.rows.get(&topic).filter(|row| !row.topic.phase.is_promoted())
+    }
+
+    /// Whether only the source's log start removes the records of a topic: it follows, and has the retention of its source.
+    ///
+    /// The source may keep records longer than its configuration says, as for an open Kafka segment or a queue. The copy
+    /// grows only while the mirror reads the source, which also shows its log start.
+    pub(crate) fn leaves_retention_to_source(&self, of: PartitionRef<'_>, level: FeatureLevel) -> bool {
+        let limits = |config: &TopicConfig| (config.cleanup_delete, config.retention, config.retention_bytes);
+        level >= FeatureLevel::AGE_FROM_APPEND
+            && self.following(of.on.topic).is_some_and(|row| {
+                limits(&TopicConfig::from_known_entries(&row.topic.source_config)) == limits(&of.topic.typed)
+            })
     }
 
     pub(crate) fn rows_of(&self, mirror: MirrorId) -> impl Iterator<Item = (TopicId, &Row)> {

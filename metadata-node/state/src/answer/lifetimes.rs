@@ -82,13 +82,16 @@ impl Lifetimes {
     }
 }
 
-/// The offsets from which on expired records stay, and for how long at most. Queues, tables, open transactions and a pause of
-/// deletions hold records.
+/// The offsets from which on expired records stay, and for how long at most. Queues, tables, mirrors, open transactions and a
+/// pause of deletions hold records.
 pub(super) fn holds(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Vec<(Offset, Duration)> {
     let level = state.served_level();
-    let at = Moment { index: state.applied, time: state.deletion_time(now), level };
+    let at =
+        Moment { index: state.applied, time: state.retention_time(now, of.topic.typed.retention), level };
     let mut holds = state.groups.queues.holds(&state.topics, at, of.on);
     holds.push((of.partition.stable_offset().min(state.tables.held_from(of)), Duration::MAX));
-    holds.extend(state.deletions_paused_at().map(|_| (Offset::ZERO, Duration::MAX)));
+    if state.deletions_paused_at().is_some() || state.mirrors.leaves_retention_to_source(of, level) {
+        holds.push((Offset::ZERO, Duration::MAX));
+    }
     holds
 }

@@ -20,11 +20,13 @@ pub(super) fn due_retention_among<'a>(
     limit: usize,
 ) -> Vec<TopicPartition> {
     let level = state.served_level();
-    let at = Moment { index: state.applied, time: state.deletion_time(now), level };
     let due = partitions.filter(|partition| {
+        let time = state.retention_time(now, partition.topic.typed.retention);
+        let at = Moment { index: state.applied, time, level };
         let holds = || state.groups.queues.holds(&state.topics, at, partition.on);
         partition.topic.deletion.is_none()
             && retention::log_start(*partition, &state.segments, &state.tables, holds, at, &mut 1).is_some()
+            && !state.mirrors.leaves_retention_to_source(*partition, level)
     });
     due.map(|partition| partition.on).take(limit).collect()
 }
