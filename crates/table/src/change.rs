@@ -31,7 +31,7 @@ pub enum Change {
         /// The new files. With `None`, the sources are closed as they are.
         runs: Option<Vec<Run>>,
     },
-    /// Removes the files whose records are all old.
+    /// Removes the files whose rows were all exported before a time.
     Expire {
         /// Exclusive.
         before_ms: i64,

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use crate::limits::{LATE_PERIODS_MAX, UNPARTITIONED_RECORD_BYTES_MAX};
 use crate::period::Partitioning;
 use crate::record::Record;
-use crate::run::Contents;
 use crate::table::Table;
 
 /// Finds the rows of an export that belong to periods before the newest of its table.
@@ -25,12 +24,13 @@ pub struct LateRows {
 impl LateRows {
     /// Starts an export to a table whose new files should have this partitioning.
     pub fn new(table: &Table, partitioning: Partitioning) -> Self {
-        let newest_of = |files: Contents| {
-            let periods = files.periods.filter(|periods| periods.unit == partitioning);
-            Some(periods.or_else(|| partitioning.period(files.retained_from_ms))?.last)
-        };
-        let newest =
-            table.progress.manifests.iter().filter_map(|manifest| newest_of(manifest.contents)).max();
+        let contents = table.progress.manifests.iter().map(|manifest| manifest.contents);
+        let periods = contents.clone().filter_map(|files| files.periods);
+        let partitioned = periods.filter(|periods| periods.unit == partitioning).map(|periods| periods.last);
+
+        // Other files only have the time of their export.
+        let exported = contents.filter_map(|files| partitioning.period(files.retained_from_ms));
+        let newest = partitioned.max().or_else(|| exported.map(|periods| periods.last).max());
         Self { partitioning, newest, periods: BTreeSet::new(), record_bytes: 0 }
     }
 

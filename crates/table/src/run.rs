@@ -153,7 +153,8 @@ pub(crate) struct Contents {
     pub placement: u32,
     pub partition_min: u32,
     pub partition_max: u32,
-    /// Retention counts from here: the newest record of a file, and the earliest such time of several files.
+    /// Retention counts from here: the export of the newest row of a file, and the earliest such time of several files. In
+    /// files of version 0.7 or older, the newest timestamp counts if it is earlier.
     pub retained_from_ms: i64,
     /// `None` if they are unpartitioned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -188,12 +189,11 @@ impl Contents {
     }
 
     /// Counts a row of one file.
-    pub(crate) fn add_row(&mut self, partition: u32, timestamp_ms: i64, has_error: bool) {
+    pub(crate) fn add_row(&mut self, partition: u32, has_error: bool) {
         self.totals.rows += 1;
         self.totals.errors += u64::from(has_error);
         self.partition_min = self.partition_min.min(partition);
         self.partition_max = self.partition_max.max(partition);
-        self.retained_from_ms = self.retained_from_ms.max(timestamp_ms);
     }
 
     pub(crate) fn of(all: impl IntoIterator<Item = Self>) -> Self {

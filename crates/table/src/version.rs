@@ -108,8 +108,8 @@ impl Table {
         commit: Commit,
         new_path: &mut dyn FnMut() -> String,
     ) -> Result<(), Error> {
-        // A timestamp in the future must not keep a file for ever.
-        let mut retained_from_ms_max = commit.now_ms;
+        // A copy is as old as its newest source. By the timestamps of its rows, imported history would expire on arrival.
+        let mut retained_from_ms = commit.now_ms;
         match change {
             Change::Append { columns, skipped, .. } => {
                 next.table.metadata.set_columns(columns.written());
@@ -123,9 +123,13 @@ impl Table {
                 if !merge.sources.iter().all(|source| current.contains(source)) {
                     return Err(Error::Stale);
                 }
-                retained_from_ms_max = merge.retained_from_ms;
+                retained_from_ms = merge.retained_from_ms;
             }
-            Change::Expire { .. } | Change::Replace { .. } | Change::Stage { .. } | Change::Progress => {}
+            Change::Replace { removed, .. } => {
+                let sources = removed.iter().map(|run| run.file.contents.retained_from_ms);
+                retained_from_ms = sources.max().unwrap_or(commit.now_ms);
+            }
+            Change::Expire { .. } | Change::Stage { .. } | Change::Progress => {}
         }
 
         let list = new_path();
@@ -139,8 +143,7 @@ impl Table {
         let (mut open, mut open_run) = (Vec::new(), None);
         for (run, level) in change.runs() {
             let mut entry = Entry { origin, file: run.file.clone() };
-            entry.file.contents.retained_from_ms =
-                run.file.contents.retained_from_ms.min(retained_from_ms_max);
+            entry.file.contents.retained_from_ms = retained_from_ms;
             if let Some(level) = level {
                 open_run.get_or_insert(OpenRun { level, ranges: Vec::new() }).ranges.extend(&run.ranges);
                 open.push(entry);

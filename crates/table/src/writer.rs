@@ -81,7 +81,7 @@ impl Writer {
             failures: FailureCounter::default(),
             run_jobs: chunk::run_in_turn,
             columns: all,
-            contents: Contents { retained_from_ms: i64::MIN, ..Contents::of([]) },
+            contents: Contents::of([]),
         })
     }
 
@@ -100,7 +100,7 @@ impl Writer {
             index.add(record, has_error);
         }
 
-        contents.add_row(record.partition, record.timestamp_ms, has_error);
+        contents.add_row(record.partition, has_error);
         // Counting the row limits the row groups, whose metadata stays in memory, if small records fill many columns.
         contents.totals.record_bytes += record.bytes().max(group.bytes - buffered) as u64;
         self.flush_full_group()
@@ -162,7 +162,7 @@ impl Writer {
             self.flush()?;
         }
         for row in rows {
-            self.contents.add_row(row.partition, row.timestamp_ms, source.has_error(row));
+            self.contents.add_row(row.partition, source.has_error(row));
             if let Some(index) = &mut self.index {
                 index.copy(source.file, row, source.has_error(row))?;
             }

@@ -179,8 +179,6 @@ impl AppendBody {
 }
 
 /// Fills a request with whole batches.
-///
-/// The records need the current time: older ones could be deleted by retention before they are read.
 fn encode(
     request_bytes: usize,
     record_bytes: usize,

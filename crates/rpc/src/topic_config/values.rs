@@ -100,7 +100,7 @@ pub struct TableConfig {
     pub interval: Duration,
     /// `table.reads`.
     pub reads: TableReads,
-    /// `table.retention.ms`: files whose newest record is older are dropped; `None` is unlimited (−1).
+    /// `table.retention.ms`: files whose newest row was exported longer ago are dropped; `None` is unlimited (−1).
     pub retention: Option<Duration>,
 }
 

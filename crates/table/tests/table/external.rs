@@ -12,7 +12,7 @@ use carnax_table::limits::COLUMN_DEPTH_MAX;
 use carnax_table::{Change, Reason};
 use serde_json::json;
 
-use crate::bucket::{Bucket, decoded, object, plain, struct_of};
+use crate::bucket::{Bucket, CREATED_MS, STEP_MS, decoded, object, plain, struct_of};
 use crate::random::Random;
 
 #[test]
@@ -60,7 +60,7 @@ fn pyiceberg_and_duckdb_read_each_kind_of_version_and_skip_files_by_bounds() {
         bucket.commit(&merge);
         expect(&bucket, "_offset < 2", &[0, 1], files);
     }
-    bucket.commit(&Change::Expire { before_ms: 7 });
+    bucket.commit(&Change::Expire { before_ms: CREATED_MS + 9 * STEP_MS });
     expect(&bucket, "true", &[7, 8], 2);
     let columns = bucket.table.columns().clone();
     let runs = vec![bucket.write(&columns, &log[5..6], Vec::new())];

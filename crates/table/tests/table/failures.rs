@@ -9,7 +9,7 @@ use carnax_table::{
 };
 use serde_json::json;
 
-use crate::bucket::{CREATED_MS, GRACE_MS, plain};
+use crate::bucket::{CREATED_MS, GRACE_MS, STEP_MS, plain};
 use crate::database::{Database, inserts, numeric};
 use crate::random::Random;
 
@@ -106,7 +106,7 @@ fn the_values_of_a_column_leave_its_count_with_their_files() {
     let bucket = &mut database.pin("n", "long").export(&values[..10]).bucket;
     bucket.append(&log[10..20]).append(&log[20..22]);
     assert_eq!(bucket.table.doubts("t", &[]), []);
-    bucket.commit(&Change::Expire { before_ms: 10 });
+    bucket.commit(&Change::Expire { before_ms: bucket.now_ms - STEP_MS });
     assert_eq!(bucket.table.doubts("t", &[])[0].kind, "failed_values");
 }
 

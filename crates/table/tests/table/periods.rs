@@ -2,7 +2,7 @@
 
 use carnax_table::limits::{PERIODS_MAX, UNPARTITIONED_RECORD_BYTES_MAX};
 use carnax_table::{
-    Change, Columns, LateRows, PartitionedWriter, Partitioning, Record, data_files, listed_manifests,
+    Change, Columns, LateRows, PartitionedWriter, Partitioning, Reason, Record, data_files, listed_manifests,
 };
 
 use crate::bucket::Bucket;
@@ -73,8 +73,12 @@ fn a_merge_partitions_late_rows_when_they_are_many() {
 fn only_the_snapshot_that_deletes_a_file_lists_it() {
     let mut bucket = Bucket::new();
     assert_eq!(export(&mut bucket, [-1, 0, HOUR_MS - 1, i64::MAX]), [1, 1, 2]);
-    for is_listed in [true, false] {
-        bucket.commit(&Change::Expire { before_ms: 0 });
+    let mut removed = bucket.runs();
+    removed.retain(|run| run.path() == "data/1.parquet");
+    let removal =
+        Change::Replace { columns: Columns::default(), removed, runs: Vec::new(), reason: Reason::Export };
+    for (change, is_listed) in [(removal, true), (Change::Expire { before_ms: 0 }, false)] {
+        bucket.commit(&change);
         let paths = listed_manifests(&bucket.files[&bucket.table.manifest_list().unwrap()]).unwrap();
         assert_eq!(paths, bucket.table.used_manifests());
         let mut manifests = paths.iter().map(|path| &bucket.files[path]);

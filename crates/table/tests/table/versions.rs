@@ -106,19 +106,31 @@ fn open_runs_that_reach_the_limit_together_become_a_closed_run() {
 }
 
 #[test]
-fn expired_rows_do_not_return_in_a_merge() {
+fn files_expire_by_their_export_and_their_rows_do_not_return_in_a_merge() {
     let mut log = log(9);
-    (log[3].timestamp_ms, log[4].timestamp_ms) = (-5, i64::MAX);
+    (log[0].timestamp_ms, log[3].timestamp_ms) = (i64::MAX, -5);
     let mut bucket = one_run_each(&log);
-    assert_eq!([-1, 100].map(|retention| bucket.table.next_expiry(retention)), [None, Some(96)]);
-    bucket.commit(&Change::Expire { before_ms: 0 });
+    let first_export = CREATED_MS + STEP_MS;
+    assert_eq!(
+        [-1, 100].map(|retention| bucket.table.next_expiry(retention)),
+        [None, Some(first_export + 101)]
+    );
+    bucket.commit(&Change::Expire { before_ms: first_export + 1 });
     let merge = bucket.merge(&log).unwrap();
     bucket.commit(&merge);
-    assert_eq!((offsets(&bucket), bucket.data_files().len()), (vec![0, 1, 2, 4, 5, 6, 7, 8], 1));
+    assert_eq!((offsets(&bucket), bucket.data_files().len()), (Vec::from_iter(1..9), 1));
 
-    let export_of_future_record = CREATED_MS + 5 * STEP_MS;
-    assert_eq!(bucket.table.next_expiry(0), Some(export_of_future_record + 1));
-    bucket.commit(&Change::Expire { before_ms: export_of_future_record + 1 });
+    let columns = bucket.table.columns().clone();
+    let runs = vec![bucket.write(&columns, &log[2..], Vec::new())];
+    bucket.commit(&Change::Replace { columns, removed: bucket.runs(), runs, reason: Reason::Compaction });
+
+    let last_export = CREATED_MS + 9 * STEP_MS;
+    assert_eq!(
+        bucket.table.next_expiry(0),
+        Some(last_export + 1),
+        "copies are no younger than their sources"
+    );
+    bucket.commit(&Change::Expire { before_ms: last_export + 1 });
     assert_eq!((bucket.data_files().len(), bucket.table.next_expiry(0)), (0, None));
 }
 

@@ -114,6 +114,8 @@ impl Tables {
                 [plan.behind_since(), plan.backlog_until.unwrap_or(plan.log_time)].map(Timestamp::millis)
             }),
         };
+        let retention_ms =
+            plan.config.retention.map(|retention| i64::try_from(retention.as_millis()).unwrap_or(i64::MAX));
         let manifests = self.files.get_all(id, table.manifests_for(change)).await?;
         let deletes = Box::pin(self.write_deletes(plan, table, change, deletions, upload)).await?;
         let applied = compute(|| {
@@ -123,6 +125,8 @@ impl Tables {
             if plan.is_cdc && plan.config.retention.is_some() {
                 version.table.note_expiry();
             }
+            let exported = offsets.iter().map(|offset| offset.0).collect();
+            version.table.note_offsets(times.now_ms, exported, retention_ms);
             if plan.has_confused_keys(table) {
                 version.table.note_confused_keys();
             }

@@ -59,13 +59,14 @@ pub(super) enum Selection {
 }
 
 impl Selection {
-    fn selects(&self, plan: &Plan, partition: PartitionIndex, offset: Offset, record: &Record) -> bool {
+    fn selects(&self, plan: &Plan, partition: PartitionIndex, offset: Offset) -> bool {
+        let id = (partition.0, offset.0);
         let is_selected = match self {
             Self::Events => return true,
             Self::All => true,
-            Self::Records(records) => records.binary_search(&(partition.0, offset.0)).is_ok(),
+            Self::Records(records) => records.binary_search(&id).is_ok(),
         };
-        is_selected && !is_expired(plan, record)
+        is_selected && !plan.is_expired(id)
     }
 }
 
@@ -211,7 +212,7 @@ impl<'a> Converter<'a> {
                                record: &Record,
                                prepared: Option<DecodedRecord>| {
                 let id = (partition.0, offset.0);
-                if !self.selection.selects(self.plan, partition, offset, record) {
+                if !self.selection.selects(self.plan, partition, offset) {
                     return Ok(Continue(()));
                 }
                 if let Some(decoded) = self.kept.get(&id) {
@@ -223,7 +224,7 @@ impl<'a> Converter<'a> {
                 };
 
                 let result = self.visit_row(id, record, &decoded, visit);
-                if kept_bytes + decoded.bytes <= kept_bytes_max && !is_expired(self.plan, record) {
+                if kept_bytes + decoded.bytes <= kept_bytes_max && !self.plan.is_expired(id) {
                     kept_bytes += decoded.bytes;
                     added.push((id, Box::new(decoded)));
                 }
@@ -251,7 +252,7 @@ impl<'a> Converter<'a> {
         let mut bytes = 0;
         let mut count = 0;
         for (offset, record) in records {
-            let is_needed = self.selection.selects(self.plan, partition, *offset, record)
+            let is_needed = self.selection.selects(self.plan, partition, *offset)
                 && !self.kept.contains_key(&(partition.0, offset.0));
             let decoded = is_needed.then(|| self.schemas.decode(record, &mut splitter)).flatten();
             count += u64::from(decoded.is_some());
@@ -291,11 +292,7 @@ impl<'a> Converter<'a> {
     }
 }
 
-fn is_expired(plan: &Plan, record: &Record) -> bool {
-    timestamp_ms(plan, record) < plan.expired_before_ms()
-}
-
-/// Retention and partitions need a time, so a record without one gets that of its export.
+/// Partitions need a time, so a record without one gets that of its export.
 fn timestamp_ms(plan: &Plan, record: &Record) -> i64 {
     if record.timestamp == NO_TIMESTAMP { plan.log_time.millis() } else { record.timestamp.millis() }
 }

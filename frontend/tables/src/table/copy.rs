@@ -70,9 +70,8 @@ impl<'a> RowReader<'a> {
         }
         let (Some((key, file)), Some(index)) = (&self.file, self.groups.next()) else { return Ok(None) };
         let mut rows = compute(|| file.rows(index)).map_err(|error| damaged(key, error))?;
-        let expired_before_ms = self.plan.expired_before_ms();
         let is_deleted =
-            |row: &mut StoredRow| row.timestamp_ms < expired_before_ms || self.positions.contains(row.id());
+            |row: &mut StoredRow| self.plan.is_expired(row.id()) || self.positions.contains(row.id());
         let deleted = compute(|| rows.extract_if(.., is_deleted).collect());
         Ok(Some(RowGroup { key, file, index, rows, deleted }))
     }

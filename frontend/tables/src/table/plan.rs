@@ -14,7 +14,7 @@ use carnax_rpc::{
     ListTables, PlanTable, TableConfig, TablePage, TablePartition, TablePartitioning, TablePlan,
     TableVersion, TopicConfig, TopicRef,
 };
-use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Table};
+use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, RecordId, Table};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
@@ -36,6 +36,8 @@ pub struct Plan {
     pub(super) compaction_lag: Option<Duration>,
     /// How long a deleted row may stay in its data file.
     pub(super) purge_delay: Duration,
+    /// For each partition, the offset below which rows are beyond `table.retention.ms`; empty without it.
+    expired_until: Vec<Offset>,
 }
 
 impl Tables {
@@ -63,7 +65,8 @@ impl Tables {
                 _ => Partitioning::None,
             };
             let types = config.table_types.columns.iter();
-            Ok(Plan {
+            let mut plan = Plan {
+                expired_until: Vec::new(),
                 purge_delay: config.table_purge_delay(Duration::from_millis(answer.grace_ms)),
                 pins: types.filter_map(|entry| Pin::new(&entry.column, &entry.kind, entry.unit)).collect(),
                 compacted,
@@ -73,8 +76,25 @@ impl Tables {
                 answered: Instant::now(),
                 config: config.table,
                 compaction_lag: config.compaction_lag_limit(),
-            })
+            };
+            if plan.config.retention.is_some() {
+                plan.expired_until = self.find_expired(&plan).await;
+            }
+            Ok(plan)
         })
+    }
+
+    /// The log has the age of its records, and the table that of the rows that it has exported with a retention.
+    async fn find_expired(&self, plan: &Plan) -> Vec<Offset> {
+        // Describing or dropping a table must not need its metadata file. A step that needs the file reports the failure.
+        let table = self.metadata(plan, plan.table.version).await.ok();
+        let exported = table.as_ref().map_or(&[][..], |table| table.offsets_before(plan.expired_before_ms()));
+
+        let mut expired = plan.offsets(|partition| partition.expired_until.unwrap_or(Offset::ZERO));
+        for (until, exported) in expired.iter_mut().zip(exported) {
+            *until = (*until).max(Offset(*exported));
+        }
+        expired
     }
 
     /// Plans the same topic again, never a new one with its name.
@@ -147,7 +167,12 @@ impl Plan {
             && partitions.all(|(own, other)| own.exported >= other.stable.min(own.stable))
     }
 
-    /// Rows with an earlier timestamp are beyond `table.retention.ms`. No new file contains them.
+    /// Whether a row is known to be beyond `table.retention.ms`. No new file contains it.
+    pub(super) fn is_expired(&self, (partition, offset): RecordId) -> bool {
+        self.expired_until.get(partition as usize).is_some_and(|until| offset < until.0)
+    }
+
+    /// Records that were appended earlier are beyond `table.retention.ms`.
     pub(super) fn expired_before_ms(&self) -> i64 {
         let now = self.deletions_paused_at.map_or(self.log_time, |paused| paused.min(self.log_time));
         self.config.retention.map_or(i64::MIN, |retention| now.saturating_sub(retention).millis())

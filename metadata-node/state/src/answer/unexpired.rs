@@ -8,6 +8,7 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::FindUnexpired;
 
 use crate::State;
+use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
 use crate::maintenance::retention::Age;
 
@@ -23,6 +24,21 @@ pub fn find_unexpired(state: &State, request: &FindUnexpired) -> Result<Vec<Offs
         .iter()
         .map(|partition| first_unexpired(state, partition, retention, request.time))
         .collect())
+}
+
+/// An offset below which all records are older than a retention, including those that have left the log.
+///
+/// An empty log shows nothing about them. Neither does one whose records expire by their timestamps, which have no order.
+pub(super) fn expired_until(
+    state: &State,
+    partition: &Partition,
+    retention: Duration,
+    time: Timestamp,
+) -> Option<Offset> {
+    let level = state.served_level();
+    let is_known = level >= FeatureLevel::AGE_FROM_APPEND
+        && Age::at(partition, partition.log_start, &state.segments, level).is_some();
+    is_known.then(|| first_unexpired(state, partition, retention, time))
 }
 
 /// The first offset that has not expired at a time, by bisection: records expire in the order of their appends.

@@ -11,7 +11,7 @@ use carnax_object_store::{Failure, Fault, ObjectStore, Verb};
 use serde_json::json;
 
 use super::reader::{
-    GRACE, LOAD, append, append_numbers, configure, load, numbers, start_with_table, stored_files,
+    GRACE, LOAD, append, append_numbers, configure, describe, load, numbers, start_with_table, stored_files,
     stored_numbers, sweep, trim, work_after,
 };
 use crate::frontend::jobs::maintenance::worker;
@@ -83,6 +83,26 @@ async fn retention_drops_old_files_although_the_log_keeps_their_records() {
     configure(&frontend, "table.mode", "off").await;
     sweep(&frontend).await;
     assert_eq!(stored_numbers(&frontend).await, json!([]), "rows also expire during a pause");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_stay_for_the_retention_whatever_their_timestamps_even_if_the_log_is_empty() {
+    let frontend = start_with_table(json!({"table.retention.ms": "60000"})).await;
+    append(&frontend, json!([{"partition": 0, "timestamp": 7, "value": r#"{"n":0}"#}])).await;
+    assert_eq!(numbers(&frontend).await, [0]);
+    trim(&frontend, 1).await;
+
+    // The merge of these files must keep the first row.
+    for n in [1, 3, 5, 7, 9, 11, 13, 15] {
+        append_numbers(&frontend, [n]).await;
+        load(&frontend).await;
+    }
+    work_after(&frontend, Duration::from_secs(30)).await;
+    assert_eq!(numbers(&frontend).await.len(), 9);
+    assert!(describe(&frontend).await["files"].as_u64() < Some(8));
+
+    work_after(&frontend, Duration::from_secs(60)).await;
+    assert_eq!(numbers(&frontend).await.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]

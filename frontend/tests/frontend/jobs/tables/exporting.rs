@@ -131,12 +131,13 @@ async fn a_paused_table_stays_readable_and_reports_the_records_that_it_missed() 
 async fn small_files_are_merged_without_their_records_unless_a_row_has_expired() {
     for (retention, files) in [("-1", 1), ("86400000", 8)] {
         let frontend = start_with_table(json!({})).await;
-        append(&frontend, json!([{"partition": 0, "timestamp": 7, "value": r#"{"n":0}"#}])).await;
+        append(&frontend, json!([{"partition": 1, "timestamp": 7, "value": r#"{"n":0}"#}])).await;
+        frontend.metadata.advance(Duration::from_hours(25));
         for n in 1..=8 {
             append_numbers(&frontend, [n]).await;
             load(&frontend).await;
         }
-        trim(&frontend, 5).await;
+        trim(&frontend, 4).await;
         configure(&frontend, "table.retention.ms", retention).await;
         work_after(&frontend, Duration::ZERO).await;
         assert_eq!(describe(&frontend).await["files"], files);
