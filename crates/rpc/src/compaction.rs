@@ -7,6 +7,7 @@
 use carnax_core::id::{Incarnation, LogIndex, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
 use serde::{Deserialize, Serialize};
 
 use crate::SourceSlice;
@@ -64,8 +65,18 @@ pub struct CompactionRound {
     pub until: Offset,
     /// Tombstones below this offset can be removed, because their retention has passed. At most `clean_until`.
     pub tombstones_until: Offset,
+    /// Set if a key may be in several partitions. A tombstone then stays while another one has a value of its key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub search: Option<TopicSearch>,
     /// Slices in offset order, without gaps; at least one.
     pub slices: Vec<SourceSlice>,
+}
+
+/// The topic that a worker searches for values before it removes tombstones.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicSearch {
+    pub name: TopicName,
+    pub partition_count: u32,
 }
 
 /// Finishes a round: below `clean_until`, each key has at most one record.

@@ -78,6 +78,18 @@ pub struct KeyLocation {
     pub others: Vec<StrayRange>,
     /// The records from this offset on in the partition of the key are newer than all in `others`.
     pub newest_from: Option<Offset>,
+    /// Set if deleted records of another partition may have replaced a value that the key's own one still has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overtaken: Option<OvertakenRange>,
+}
+
+/// Offsets in the partition of a key whose records may be older than deleted stray values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OvertakenRange {
+    pub from: Offset,
+    pub until: Offset,
+    /// The partition that had the stray values.
+    pub by: PartitionIndex,
 }
 
 /// Readable offsets of a partition that may have stray values, which belong into another partition.

@@ -53,6 +53,9 @@ pub struct TablePlan {
     /// Whether exports should wait for a commit that has [claimed](PlanTable::claims) the table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_claimed: bool,
+    /// Whether all records are in the partition of their key, and no deleted one is known to have been elsewhere.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_keys_in_place: bool,
 }
 
 /// A table and its backlog.
@@ -96,6 +99,9 @@ pub struct TablePartition {
     pub stable: Offset,
     /// Below this offset, key compaction has left one record of each key.
     pub clean_until: Offset,
+    /// The log shows that the records below this offset are beyond `table.retention.ms`; from level 17 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_until: Option<Offset>,
 }
 
 /// Makes an uploaded version the current one. A repeat succeeds until another version follows.

@@ -1,6 +1,7 @@
 //! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
 
 use crate::columns::Pin;
+use crate::keyed::placement::Placement;
 use crate::stop::Stop;
 use crate::table::Table;
 
@@ -21,6 +22,7 @@ impl Table {
     /// The reasons why the table may differ from its source, the most important first. `pins` are its `table.types`.
     pub fn doubts(&self, topic: &str, pins: &[Pin]) -> Vec<Doubt> {
         let mut doubts = self.change_doubts(topic);
+        doubts.extend(self.has_shared_keys().then(|| shared_keys(topic)));
         doubts.extend(self.value_doubts(topic, pins));
         doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
         doubts
@@ -45,10 +47,29 @@ impl Table {
         self.progress.has_confused_keys = true;
     }
 
-    /// Returns this table without that doubt. Only its owner knows the lengths of the keys whose rows may be gone.
+    /// What the exports know about the partitions of keys. A release before 0.8 has not stored it.
+    pub fn placement(&self) -> Option<Placement> {
+        self.progress.placement
+    }
+
+    /// Stores what an export has found out about the partitions of keys.
+    pub fn set_placement(&mut self, placement: Placement) {
+        self.progress.placement = Some(placement);
+    }
+
+    /// Whether a key is or may be in several partitions, so that its rows may be stale or duplicates.
+    pub fn has_shared_keys(&self) -> bool {
+        self.placement() == Some(Placement::Shared)
+    }
+
+    /// Returns this table without its doubts about keys. Only its owner knows the lengths of the keys whose rows may be gone,
+    /// and whether each partition has keys of its own.
     pub fn with_accepted_keys(&self) -> Self {
         let mut table = self.clone();
         table.progress.accepts_keys = true;
+        if self.has_shared_keys() {
+            table.set_placement(Placement::Accepted);
+        }
         table
     }
 
@@ -60,5 +81,20 @@ impl Table {
     /// Notes or ends a stop.
     pub fn set_stop(&mut self, stop: Option<Stop>) {
         self.progress.stop = stop;
+    }
+}
+
+fn shared_keys(topic: &str) -> Doubt {
+    Doubt {
+        kind: "shared_keys",
+        column: None,
+        message: "a key may have records in several partitions, which have no order, so it may have several rows or a row \
+                  after its deletion; partitions were added, or producers assign keys in different ways"
+            .to_owned(),
+        repair: format!(
+            "let all producers use one partitioner, delete each key in its other partitions with the header \
+             carnax-moved-to, and run `carnax table rebuild {topic}`; if one row per key and partition is right, run \
+             `carnax table repair {topic} --accept` instead"
+        ),
     }
 }

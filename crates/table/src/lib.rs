@@ -13,6 +13,7 @@
 #![warn(missing_docs)]
 
 mod change;
+mod checkpoints;
 mod columns;
 mod condition;
 mod emptied;
@@ -51,9 +52,9 @@ pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
 pub use json::{Members, Splitter};
 pub use keyed::{
-    Capture, Changes, Confirmation, ConfirmationRefusal, Copied, Deletes, Deletion, Donor, Event,
-    EventReader, FailedRows, KeyHash, KeyIndex, KeyKind, Objection, OlderValues, PartitionState, Positions,
-    RecordId, Refusal, Removal, RepairRefusal, Review, RowId, SourceInfo, Undo, repair_advice,
+    Capture, ChangedKey, Changes, Confirmation, ConfirmationRefusal, Copied, Deletes, Deletion, Donor, Event,
+    EventReader, FailedRows, KeyHash, KeyIndex, KeyKind, Objection, OlderValues, PartitionState, Placement,
+    Positions, RecordId, Refusal, Removal, RepairRefusal, Review, RowId, SourceInfo, Undo, repair_advice,
 };
 pub use late_rows::LateRows;
 pub use merge::Merge;

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::checkpoints::Checkpoints;
 use crate::columns::{Columns, History, Stage};
 use crate::error::Error;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::metadata::{Metadata, Schema, Snapshot};
 use crate::iceberg::relative_path;
+use crate::keyed::placement::Placement;
 use crate::keyed::{CdcSource, Lineage};
 use crate::merge::Merge;
 use crate::period::Partitioning;
@@ -68,9 +70,14 @@ pub(crate) struct Progress {
     /// Whether its owner has stated that they have not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_keys: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
     /// Set if the file is [standalone](Table::standalone): the name of the topic at its commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
+    /// Empty without `table.retention.ms`.
+    #[serde(default, skip_serializing_if = "Checkpoints::is_empty")]
+    pub checkpoints: Checkpoints,
     #[serde(skip)]
     pub lineage: Option<Lineage>,
 }
@@ -99,6 +106,7 @@ impl Table {
         let mut table = Self::new(location, 0, self.progress.created_ms);
         table.metadata.table_uuid.clone_from(&self.metadata.table_uuid);
         table.progress.lineage = self.progress.lineage.as_ref().map(Lineage::restarted);
+        table.progress.checkpoints.clone_from(&self.progress.checkpoints);
         table.metadata.last_sequence_number = self.metadata.last_sequence_number;
         table.metadata.schemas = vec![self.metadata.schema().clone()];
         table.metadata.set_columns(Columns { stage: Stage::Restarted, ..self.columns().restarted() });
@@ -254,6 +262,19 @@ impl Table {
     /// The open runs that should become one, if any.
     pub fn next_merge(&self) -> Option<Merge> {
         Merge::plan(&self.progress.manifests)
+    }
+
+    /// Notes the exported offsets of a commit, from which the age of rows is known. Without a retention, forgets all of them.
+    pub fn note_offsets(&mut self, now_ms: i64, offsets: Vec<u64>, retention_ms: Option<i64>) {
+        match retention_ms {
+            Some(retention_ms) => self.progress.checkpoints.add(now_ms, offsets, retention_ms),
+            None => self.progress.checkpoints = Checkpoints::default(),
+        }
+    }
+
+    /// For each partition, an offset below which all records were appended before a time. Partitions may be missing at the end.
+    pub fn offsets_before(&self, time_ms: i64) -> &[u64] {
+        self.progress.checkpoints.offsets_before(time_ms)
     }
 
     /// The first time at which a file is older than the retention. A negative retention keeps all files.

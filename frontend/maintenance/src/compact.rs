@@ -16,6 +16,7 @@ mod key_map;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,13 +30,14 @@ use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{
     CompactionPlan, CompactionRound, FinishCompaction, JobLease, MergePart, MergePlan, PlanCompaction,
-    PlannedSlice, SourceSlice,
+    PlannedSlice, SourceSlice, TopicRef,
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use self::key_map::KeyMap;
 use self::survey::{Findings, Survey};
+use self::tombstones::{SEARCH_TIME_MAX, WAITING_MAX};
 use super::new_objects::{Rewrite, WrittenObject, write_objects};
 use super::sources::{Reads, Sources};
 use super::upload::PlanTime;
@@ -110,10 +112,21 @@ impl Compaction<'_> {
         let used_bytes = if loaded.is_some() { bytes } else { limits::MERGED_BYTES_TARGET };
         let key_bytes = KEY_BYTES + plan_bytes.saturating_sub(used_bytes);
 
+        let search_end = Instant::now() + SEARCH_TIME_MAX;
+        let mut surveys = Vec::new();
+        for round in rounds {
+            surveys.extend(self.survey(round, loaded.as_ref(), key_bytes, search_end).await?);
+            if surveys.iter().map(|survey| survey.expired.len()).sum::<usize>() >= WAITING_MAX {
+                self.settle_tombstones(&mut surveys, search_end).await;
+            }
+        }
+        self.settle_tombstones(&mut surveys, search_end).await;
+
         let mut parts = Vec::new();
         let mut surveyed = Vec::new();
-        for round in rounds {
-            let Some(findings) = self.survey(round, loaded.as_ref(), key_bytes).await? else { continue };
+        for survey in surveys {
+            let round = survey.round;
+            let findings = compute(|| survey.finish());
             let Findings { clean_until, tombstones_left, .. } = findings;
             let CompactionRound { on, follows, tombstones_until, .. } = *round;
             let incarnation = plan.incarnation;
@@ -137,12 +150,13 @@ impl Compaction<'_> {
     }
 
     /// Returns `None` if the partition is damaged, or if the worker must stop.
-    async fn survey(
+    async fn survey<'r>(
         &mut self,
-        round: &CompactionRound,
+        round: &'r CompactionRound,
         loaded: Option<&Sources>,
         key_bytes: u64,
-    ) -> Result<Option<Findings>, MaintenanceError> {
+        search_end: Instant,
+    ) -> Result<Option<Survey<'r>>, MaintenanceError> {
         let Maintenance { entropy, bugs, .. } = self.maintenance;
         let mut survey = Survey::new(round, entropy.next_u64(), key_bytes);
         survey.loses_newest = bugs.makes(DeliberateBug::CompactionLosesNewest);
@@ -160,8 +174,34 @@ impl Compaction<'_> {
                 self.damage.add(round.on, reason);
                 return Ok(None);
             }
+            if survey.expired.len() >= WAITING_MAX {
+                self.settle_tombstones(std::slice::from_mut(&mut survey), search_end).await;
+            }
         }
-        Ok(Some(compute(|| survey.finish())))
+        survey.forget_keys();
+        Ok(Some(survey))
+    }
+
+    /// Decides about the expired tombstones that wait for a search, with one for each topic.
+    async fn settle_tombstones(&self, surveys: &mut [Survey<'_>], end: Instant) {
+        let stop = self.stop;
+        let is_late = move || stop() || Instant::now() >= end;
+
+        let mut topics = BTreeMap::<_, Vec<_>>::new();
+        for survey in surveys.iter_mut().filter(|survey| !survey.expired.is_empty()) {
+            let round = survey.round;
+            if let Some(search) = &round.search {
+                topics.entry((round.on.topic, &search.name)).or_default().extend(&mut survey.expired);
+            }
+        }
+        for ((id, name), expired) in topics {
+            let topic = TopicRef { name: name.clone(), id: Some(id) };
+            tombstones::search(&self.maintenance.fetch, topic, expired, &is_late).await;
+        }
+
+        for survey in surveys {
+            survey.settle_tombstones();
+        }
     }
 
     /// Rewrites one part after another, until one is not replaced or the worker must stop.

@@ -36,6 +36,7 @@ impl MaintenanceComponents {
             object_store: Arc::clone(&context.object_store),
             bucket: Arc::clone(&context.bucket),
             cache: Arc::clone(&context.cache),
+            fetch: Arc::clone(&fetch),
             metrics: Arc::clone(&context.metrics),
             entropy: Arc::clone(&context.entropy),
             throttle: Arc::default(),

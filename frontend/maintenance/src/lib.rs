@@ -45,6 +45,7 @@ use carnax_frontend_base::bucket_check::BucketCheck;
 use carnax_frontend_base::deliberate_bugs::DeliberateBugs;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_frontend_base::metrics::Metrics;
+use carnax_frontend_log::fetch::Fetch;
 use carnax_frontend_log::read_cache::ReadCache;
 use carnax_frontend_tables::table::Tables;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
@@ -81,6 +82,7 @@ pub struct Maintenance {
     pub object_store: Arc<dyn ObjectStore>,
     pub(crate) bucket: Arc<BucketCheck>,
     pub(crate) cache: Arc<ReadCache>,
+    pub(crate) fetch: Arc<Fetch>,
     pub metrics: Arc<Metrics>,
     pub entropy: Arc<dyn Entropy>,
     pub(crate) throttle: Arc<RequestThrottle>,

@@ -64,6 +64,8 @@
 //! | `once_scans`, after `topic_changes`; `abandoned_letters`, after `holes`; `floor`, `turns` and `bucket` in `queue` | 16 |
 //! | `inherited_token`, after `configured_tokens` | 16 |
 //! | `strays`, after `tokens`; `stray_appends` in `topic` | 16 |
+//! | `letter_topic` in `erasure` | 17 |
+//! | `lost_strays`, after `strays` | 17 |
 //! | `end` | 1 |
 //!
 //! `end` contains the number of frames before it and a CRC32C over all their contents, to detect missing or reordered

@@ -17,6 +17,17 @@ pub enum Donor {
     Record(RecordId),
 }
 
+/// A key whose newest record in a partition is a value, or a tombstone that deletes the key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedKey {
+    /// The index of the partition.
+    pub partition: u32,
+    /// The bytes of the key.
+    pub key: Box<[u8]>,
+    /// Whether that record is a tombstone.
+    pub is_deleted: bool,
+}
+
 /// The sum of some events.
 #[derive(Debug, Default)]
 pub struct Changes {
@@ -26,6 +37,8 @@ pub struct Changes {
     pub kind: KeyKind,
     /// Whether all earlier rows are removed.
     pub is_truncated: bool,
+    /// The changed keys themselves. They are collected only if this is set.
+    pub changed_keys: Option<BTreeMap<KeyHash, ChangedKey>>,
     /// `None` if the key is deleted.
     newest: BTreeMap<KeyHash, Option<RecordId>>,
     /// From the time before the topic was compacted, or from a source table without a key.
@@ -63,6 +76,14 @@ impl Changes {
                 true => self.late.insert(key, (event.id.0, event.time_us)),
                 false => self.late.remove(&key),
             };
+        }
+        if let (Some(changed), Some(hash), Some(bytes)) = (&mut self.changed_keys, key, &event.key) {
+            if event.is_move {
+                changed.remove(&hash);
+            } else {
+                let is_deleted = event.operation == Operation::Delete;
+                changed.insert(hash, ChangedKey { partition: event.id.0, key: bytes.clone(), is_deleted });
+            }
         }
         match (event.operation, key) {
             (Operation::Ignore | Operation::Outdated | Operation::Unknown(_), _) => {}
@@ -106,6 +127,11 @@ impl Changes {
     /// The keys whose earlier rows are removed, sorted.
     pub fn keys(&self) -> Vec<KeyHash> {
         self.newest.keys().copied().collect()
+    }
+
+    /// Whether a key gets a new row; `None` if it has no event.
+    pub fn has_row(&self, key: KeyHash) -> Option<bool> {
+        self.newest.get(&key).map(Option::is_some)
     }
 
     /// The records that become rows, sorted.

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use carnax_core::partitioner::MOVED_TO_HEADER;
+
 use super::index::KeyKind;
 use super::info::{self, Action, Database, Facts};
 use super::shape::{EventShape, Shapes};
@@ -27,6 +29,8 @@ pub struct Event {
     pub(super) has_event_time: bool,
     pub(super) operation: Operation,
     pub(super) key: Option<Box<[u8]>>,
+    /// Whether it is a tombstone that only moves its key to another partition.
+    pub(super) is_move: bool,
     pub(super) unchanged: Box<[String]>,
     /// The source table that its envelope names.
     pub(super) table: Option<Arc<str>>,
@@ -97,6 +101,8 @@ impl Event {
             weight: memory + record.bytes() / RECORD_WEIGHT_DIVISOR,
             operation: record.operation,
             key,
+            is_move: record.value.is_none()
+                && record.headers.iter().any(|(name, _)| *name == MOVED_TO_HEADER.as_bytes()),
             unchanged,
             table: None,
             facts: record.source.map(|source| source.facts),

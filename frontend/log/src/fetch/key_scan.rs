@@ -1,4 +1,4 @@
-//! Reads ranges of several partitions, to check their keys or to search one.
+//! Reads ranges of several partitions, to check their keys or to search some.
 //!
 //! Design: `docs/dev/design/key-reads.md`.
 
@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
+use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_frontend_base::cpu_bound::with_records;
 use carnax_frontend_base::metadata_client::topics::Topic;
-use carnax_rpc::FetchFrom;
 use carnax_rpc::keys::StrayRange;
+use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 
-use super::{Fetch, FetchRequest, ResponseSize};
+use super::{Fetch, FetchRequest, ResponseSize, Visibility};
 
 const ROUND_BYTES_MAX: u64 = 8 * 1024 * 1024;
 const ROUND_PARTITIONS_MAX: usize = 1_000;
@@ -31,11 +32,19 @@ pub(super) struct RangeScan {
     /// The visitor can also set it, to end the scan.
     pub(super) is_done: bool,
     pub(super) read_bytes: u64,
+    pub(super) visibility: Visibility,
 }
 
 impl RangeScan {
     pub(super) fn new(range: StrayRange) -> Self {
-        Self { range, next: range.from, found: None, is_done: false, read_bytes: 0 }
+        Self {
+            range,
+            next: range.from,
+            found: None,
+            is_done: false,
+            read_bytes: 0,
+            visibility: Visibility::Committed,
+        }
     }
 
     fn ends_at(&self, offset: Offset) -> bool {
@@ -44,6 +53,38 @@ impl RangeScan {
 }
 
 impl Fetch {
+    /// Visits all records that a topic has now, also those of open transactions. Returns false if `is_late` has ended it before.
+    ///
+    /// # Errors
+    /// Those of a fetch.
+    pub async fn scan_topic(
+        &self,
+        topic: TopicRef,
+        is_late: &(dyn Fn() -> bool + Send + Sync),
+        visit: &mut (dyn FnMut(PartitionIndex, Offset, &Record) + Send),
+    ) -> Result<bool, Problem> {
+        let described = self.client.query(DescribeTopic { topic, with_offsets: true }).await?;
+        let topic = self.topics.insert(&described);
+
+        let mut scans = Vec::new();
+        for (partition, offsets) in (0..).map(PartitionIndex).zip(&described.offsets) {
+            let until = described.ends.get(partition.0 as usize).copied().unwrap_or(offsets.high_watermark);
+            let range = StrayRange { partition, from: offsets.log_start, until, is_confirmed: true };
+            scans.push(RangeScan { visibility: Visibility::Uncommitted, ..RangeScan::new(range) });
+        }
+
+        loop {
+            scans.retain(|scan| !scan.ends_at(scan.next));
+            if scans.is_empty() || is_late() {
+                return Ok(scans.is_empty());
+            }
+            let scanning = self.scan(&topic, &mut scans, None, ROUND_BYTES_MAX, |scan, offset, record| {
+                visit(scan.range.partition, offset, record);
+            });
+            scanning.await?;
+        }
+    }
+
     /// Visits the records of each range in order, until about `bytes_max` were read. With a `key`, objects are read as for
     /// that key, but all records are visited.
     ///
@@ -97,6 +138,7 @@ fn request(topic: &Topic, scan: &RangeScan, key: Option<&Bytes>, max_bytes: u64)
         key: key.cloned(),
         max_bytes,
         max_records: u32::MAX,
+        visibility: scan.visibility,
         ..FetchRequest::new(topic.name.clone(), Some(topic.id), scan.range.partition, from)
     }
 }

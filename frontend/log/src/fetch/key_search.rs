@@ -22,7 +22,7 @@ use carnax_core::topic::TopicName;
 use carnax_frontend_base::health::requests::intended_wait;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::keys::{
-    CHECKED_PARTITIONS_MAX, CheckedKeys, LocateKey, NoteCheckedKeys, StrayRange, key_hash,
+    CHECKED_PARTITIONS_MAX, CheckedKeys, LocateKey, NoteCheckedKeys, OvertakenRange, StrayRange, key_hash,
 };
 use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 use tokio::time::{Instant, sleep};
@@ -49,6 +49,7 @@ pub struct KeyPlace {
     key: Bytes,
     others: Vec<StrayRange>,
     newest_from: Option<Offset>,
+    overtaken: Option<OvertakenRange>,
 }
 
 impl KeyPlace {
@@ -123,6 +124,7 @@ impl Fetch {
             key: key.clone(),
             others: location.others,
             newest_from: location.newest_from,
+            overtaken: location.overtaken,
         })
     }
 
@@ -132,6 +134,7 @@ impl Fetch {
     /// `conflict` if the key has a value elsewhere, or may have one; `unavailable` while a check is unfinished. The records are
     /// not returned instead, because clients continue with only an offset.
     pub async fn check_other_partitions(&self, place: &mut KeyPlace, from: FetchFrom) -> Result<(), Problem> {
+        self.check_overtaken(place, from).await?;
         if !place.may_miss(from) {
             // The SDKs search by themselves, and get shorter ranges with each of their calls.
             if let Err(problem) = self.check_keys(place, OPTIONAL_BYTES_MAX).await {
@@ -145,6 +148,24 @@ impl Fetch {
         }
         let since = if let FetchFrom::Timestamp(time) = from { time } else { Timestamp::MIN };
         self.search_key(place, since).await
+    }
+
+    /// Fails if the newest record of the key is a value that a deleted record of another partition may have replaced.
+    async fn check_overtaken(&self, place: &mut KeyPlace, from: FetchFrom) -> Result<(), Problem> {
+        let Some(range) = place.overtaken else { return Ok(()) };
+        if matches!(from, FetchFrom::Offset(offset) if offset > range.until) {
+            return Ok(());
+        }
+
+        // No client can take over this search, so it has no limit.
+        let scanning = self.scan_own(place, range.from..range.until, u64::MAX, |scan, offset, record| {
+            scan.found = (record.value.is_some() && offset < range.until).then_some(offset);
+        });
+        let scan = scanning.await?;
+        if scan.is_done && scan.found.is_none() {
+            return Ok(());
+        }
+        Err(place.refusal(Reason::KeyMayBeElsewhere, overtaken(place, range.by), range.by))
     }
 
     /// Searches the ranges that were added after `known`, which it then replaces.
@@ -253,7 +274,8 @@ impl Fetch {
         let own = self.own_offsets(place).await?;
         // The value of a repair follows `newer_from` closely, however large the partition is.
         if newer_from < own.end {
-            let scanning = self.scan_own(place, newer_from.max(own.start)..own.end, |scan, offset, _| {
+            let newer = newer_from.max(own.start)..own.end;
+            let scanning = self.scan_own(place, newer, SCAN_BYTES_MAX, |scan, offset, _| {
                 scan.found = Some(offset);
                 scan.is_done = true;
             });
@@ -262,7 +284,7 @@ impl Fetch {
             }
         }
 
-        let scanning = self.scan_own(place, own.clone(), |scan, offset, record| {
+        let scanning = self.scan_own(place, own.clone(), SCAN_BYTES_MAX, |scan, offset, record| {
             scan.found = (record.value.is_some() && offset < newer_from).then_some(offset);
         });
         let scan = scanning.await?;
@@ -281,13 +303,14 @@ impl Fetch {
         &self,
         place: &mut KeyPlace,
         offsets: Range<Offset>,
+        bytes_max: u64,
         mut visit: impl FnMut(&mut RangeScan, Offset, &Record),
     ) -> Result<RangeScan, Problem> {
         let Range { start: from, end: until } = offsets;
         let mut scans =
             [RangeScan::new(StrayRange { partition: place.partition, from, until, is_confirmed: true })];
         let key = Some(&place.key);
-        let scanning = self.scan(&place.topic, &mut scans, key, SCAN_BYTES_MAX, |scan, offset, record| {
+        let scanning = self.scan(&place.topic, &mut scans, key, bytes_max, |scan, offset, record| {
             if record.key.as_ref() == key {
                 visit(scan, offset, record);
             }
@@ -336,6 +359,14 @@ fn found_elsewhere(place: &KeyPlace, found: &[PartitionIndex], own_end: Offset) 
          value by key, and then append a tombstone there with the header {MOVED_TO_HEADER}={own}:{own_end}; partitions were \
          added, or a producer assigns keys in another way (librdkafka without partitioner=murmur2_random)",
         parameters(found),
+        own = place.partition
+    )
+}
+
+fn overtaken(place: &KeyPlace, by: PartitionIndex) -> String {
+    format!(
+        "the value of the key may be outdated: retention or a trim has deleted records of partition {by} that may have had \
+         this key and been newer; read the value with partition={own}, and append the current value or a tombstone by key",
         own = place.partition
     )
 }

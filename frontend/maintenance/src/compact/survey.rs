@@ -10,6 +10,7 @@ use carnax_core::rewrite::{for_each_record, in_slice};
 use carnax_rpc::{CompactionRound, MergePart, PlannedSlice, SourceSlice};
 
 use super::key_map::{KeyMap, MapFull, Newest};
+use super::tombstones::ExpiredTombstone;
 use crate::batch_limit::{SOURCE_BATCHES_MAX, fitting};
 use crate::removals::Removals;
 use crate::sources::Sources;
@@ -18,7 +19,7 @@ use crate::sources::Sources;
 const STEP_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 pub(super) struct Survey<'a> {
-    round: &'a CompactionRound,
+    pub(super) round: &'a CompactionRound,
     keys: KeyMap,
     removals: Removals,
     /// The unread slices with new records.
@@ -33,6 +34,8 @@ pub(super) struct Survey<'a> {
     until: Offset,
     /// The tombstones below `until` that stay.
     tombstones: u64,
+    /// The tombstones that wait for a search of the other partitions.
+    pub(super) expired: Vec<ExpiredTombstone>,
     /// A deliberate bug.
     pub(super) loses_newest: bool,
 }
@@ -60,6 +63,7 @@ impl<'a> Survey<'a> {
             first_new: None,
             until: *clean_until,
             tombstones: 0,
+            expired: Vec::new(),
             loses_newest: false,
         }
     }
@@ -90,6 +94,22 @@ impl<'a> Survey<'a> {
             self.until = self.until.max(self.round.slices[index].slice.end_offset.min(self.round.until));
         }
         Ok(())
+    }
+
+    /// Frees the map after the last step.
+    pub(super) fn forget_keys(&mut self) {
+        self.keys = KeyMap::new(0, 0, 0);
+    }
+
+    /// Removes the [expired](Self::expired) tombstones that are not needed.
+    pub(super) fn settle_tombstones(&mut self) {
+        for tombstone in std::mem::take(&mut self.expired) {
+            if tombstone.is_needed {
+                self.tombstones += 1;
+            } else {
+                self.removals.remove(tombstone.number);
+            }
+        }
     }
 
     pub(super) fn finish(self) -> Findings {
@@ -187,8 +207,12 @@ impl<'a> Survey<'a> {
         let Some(key) = &record.key else { return true };
 
         let is_tombstone = record.value.is_none();
-        if self.keys.contains(key) || is_tombstone && offset < self.round.tombstones_until {
+        let is_expired = is_tombstone && offset < self.round.tombstones_until;
+        if self.keys.contains(key) || is_expired && self.round.search.is_none() {
             self.removals.remove(number);
+        } else if let Some(search) = self.round.search.as_ref().filter(|_| is_expired) {
+            let partition = self.round.on.partition;
+            self.expired.push(ExpiredTombstone::new(number, key, record, partition, search.partition_count));
         } else {
             self.tombstones += u64::from(is_tombstone);
         }

@@ -145,6 +145,7 @@ fn compact(slices: &[Stored], new: Range<Offset>, tombstones_until: Offset, keys
         clean_until: new.start,
         until: new.end,
         tombstones_until,
+        search: None,
         slices: slices
             .iter()
             .map(|stored| SourceSlice { segment: SegmentNumber(0), slice: stored.slice })

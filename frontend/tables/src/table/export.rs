@@ -43,6 +43,10 @@ impl Tables {
             Table::clone(&stored)
         };
         let mut table = table.with_skipped(plan.gap());
+        // A rebuild without rows can have exported tombstones.
+        if let Some(placement) = stored.placement() {
+            table.set_placement(placement);
+        }
         let mut converter = Converter::new(self, plan).await?;
         let mut upload = Upload::new(self);
         let written = if plan.compacted {

@@ -3,6 +3,7 @@
 //! ```text
 //! events     read the next records, and keep the newest of each key
 //! lookup     find the rows of these keys in the key indexes of the data files
+//! placement  find out whether one of these keys is in another partition too
 //! unchanged  get the values that updates have left out
 //! review     find the rows of truncated source tables, and those that keep a doubt alive
 //! deletes    at the table commit, write the positions of those rows to delete files
@@ -14,6 +15,7 @@
 mod deletes;
 mod events;
 mod lookup;
+mod placement;
 mod purge;
 mod review;
 mod unchanged;
@@ -24,6 +26,7 @@ use carnax_table::{Capture, Change, Reason, Table};
 use futures::future::try_join;
 
 use self::events::Events;
+use self::placement::Export;
 use self::review::StoredRows;
 use self::unchanged::Unchanged;
 use super::commit::Progress;
@@ -102,6 +105,12 @@ impl Tables {
                 capture.note_split_values(&columns, &output.runs);
                 capture.finish(table);
             }
+            let export =
+                Export { plan, table, runs: kept, deletes: &deletes, changes: &changes, ranges: &ranges };
+            if let Some(placement) = Box::pin(self.placement_after(export)).await? {
+                table.set_placement(placement);
+            }
+
             let mut progress = Progress::resumed(plan);
             progress.advance(&reader);
             progress.deletions = found.iter().map(|found| found.deletion(plan, &deletes)).collect();

@@ -124,8 +124,10 @@ impl Tables {
     async fn prepare_step(&self, topic: &TopicRef, step: &RepairStep, end: Instant) -> Result<Plan, Problem> {
         let (first, name) = (self.plan(topic).await?, &topic.name);
         check_running(&first)?;
-        let accepts_keys = *step == RepairStep::Accept
-            && first.has_confused_keys(&*self.metadata(&first, first.table.version).await?);
+        let accepts_keys = *step == RepairStep::Accept && {
+            let table = self.metadata(&first, first.table.version).await?;
+            first.has_confused_keys(&table) || table.has_shared_keys()
+        };
         if !first.is_cdc && !accepts_keys {
             let detail = format!("table {name} has no source to be repaired from: its table.mode is not cdc");
             return Err(Problem::new(ErrorCode::Conflict, detail));

@@ -21,4 +21,5 @@ mod reader;
 mod repairing;
 mod rewriting;
 mod sample;
+mod shared_keys;
 mod standalone;

@@ -5,18 +5,19 @@
 pub(super) mod planner;
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_rpc::{CompactionRound, SourceSlice, TopicConfig};
+use carnax_rpc::{CompactionRound, SourceSlice, TopicConfig, TopicSearch};
 
 use super::planned;
 use super::timestamp_type::CommonTimestampType;
 use crate::State;
-use crate::feature_level::FeatureLevel;
 use crate::log::partition::{Partition, Slice};
+use crate::log::segment::Moment;
 use crate::log::topic::{PartitionRef, Topic};
 use crate::maintenance::compact::{Compaction, compactable_end};
 
@@ -47,7 +48,8 @@ pub(super) fn compaction_candidate(
         known.mark = None;
     }
     let (due_since, until) = range_to_compact(state, PartitionRef { on, topic, partition }, &known, now)?;
-    let removable = known.removable_tombstones(partition, config.delete_retention, state.deletion_time(now));
+    let time = state.retention_time(now, Some(config.delete_retention));
+    let removable = known.removable_tombstones(partition, config.delete_retention, time);
     let tombstones_until = removable.map_or(Offset::ZERO, |(until, _)| until);
     let bytes = partition.slices.summary().bytes;
     Some(CompactionCandidate { on, due_since, bytes, known, tombstones_until, until })
@@ -60,7 +62,7 @@ pub(super) fn compaction_candidate(
 /// for that lag if it is shorter, unless many new bytes have arrived.
 ///
 /// A round ends at the exported offset of a table. For the lag, it passes that offset with records that are older than the
-/// plan of any export that can still commit.
+/// plan of any export that can still commit. Until that lag, it also ends where a queue still needs the records.
 fn range_to_compact(
     state: &State,
     of @ PartitionRef { topic, partition, .. }: PartitionRef<'_>,
@@ -71,7 +73,11 @@ fn range_to_compact(
     let slices = &partition.slices;
     // This applies even if everything below the mark was trimmed: the round sets the next mark.
     let removable = known
-        .removable_tombstones(partition, config.delete_retention, state.deletion_time(now))
+        .removable_tombstones(
+            partition,
+            config.delete_retention,
+            state.retention_time(now, Some(config.delete_retention)),
+        )
         .filter(|_| has_clean_slices(partition, known));
     let all_new = slices.bytes_from(known.clean_until);
     if all_new == 0 && removable.is_none() {
@@ -97,12 +103,15 @@ fn range_to_compact(
         let mut seen = 0;
         let end = compactable_end(partition);
         let exported = state.tables.held_from(of);
+        let at = Moment { index: state.applied, time: state.deletion_time(now), level: state.served_level() };
+        let holds = state.groups.queues.compaction_holds(&state.topics, at, of.on);
         slices.visit_from(known.clean_until, &mut |slice| {
             let is_held =
                 slice.end() > exported && !(is_overdue && is_past_commit_deadline(state, slice, now));
             if seen >= limits::COMPACT_SLICES_MAX
                 || slice.end() > end
                 || is_held
+                || (!is_overdue && waits_for_queue(state, partition, slice, &holds, at))
                 || is_too_young(state, config, slice, now)
             {
                 return ControlFlow::Break(());
@@ -161,9 +170,7 @@ fn earliest_for_new_records(
     if lag.is_zero() {
         return Some(enough);
     }
-    let aged = first.append_time(&state.segments)?.max(first.max_timestamp).saturating_add(lag);
-    let overdue = config.max_compaction_lag.map(|max| first.max_timestamp.saturating_add(max.max(lag)));
-    Some(enough.max(overdue.map_or(aged, |overdue| overdue.min(aged))))
+    Some(enough.max(first.append_time(&state.segments)?.saturating_add(lag)))
 }
 
 /// The end of the pause after the last round.
@@ -185,6 +192,22 @@ fn is_overdue(
     })
 }
 
+/// Whether a slice could replace a job or a dead letter for which the wait has not ended.
+fn waits_for_queue(
+    state: &State,
+    partition: &Partition,
+    slice: &Slice,
+    holds: &[(Offset, Duration)],
+    at: Moment,
+) -> bool {
+    let Some(wait) = holds.iter().filter(|(from, _)| *from < slice.end()).map(|(_, wait)| *wait).max() else {
+        return false;
+    };
+    let appended = slice.append_time(&state.segments).unwrap_or(at.time);
+    let released = partition.releases.last_below(slice.end());
+    at.time.since(released.map_or(appended, |released| released.max(appended))) < wait
+}
+
 fn is_past_commit_deadline(state: &State, slice: &Slice, now: Timestamp) -> bool {
     let deadline = state.settings.typed.commit_deadline;
     state.segments.get(slice.segment).is_some_and(|segment| now.since(segment.append_time) > deadline)
@@ -196,7 +219,7 @@ fn has_clean_slices(partition: &Partition, known: &Compaction) -> bool {
     first.is_some_and(|first| known.clean_until > first.base.max(partition.log_start))
 }
 
-/// The time of the first record that is not compacted yet, or an earlier one.
+/// The append time of the first record that is not compacted yet, or an earlier one.
 fn oldest_new_record(
     state: &State,
     topic: &Topic,
@@ -204,7 +227,7 @@ fn oldest_new_record(
     known: &Compaction,
 ) -> Option<Timestamp> {
     let first = partition.slices.some_from(known.clean_until, 1).pop()?;
-    let latest = first.latest(first.append_time(&state.segments)?, FeatureLevel::CURRENT);
+    let latest = first.append_time(&state.segments)?;
     if !state.segments.rewritten().contains_key(&first.segment) {
         return Some(latest);
     }
@@ -223,8 +246,8 @@ fn one_plan_covers(partition: &Partition, clean_until: Offset) -> bool {
     planned.last().is_some_and(|last| last.end() > clean_until)
 }
 
-/// A slice is not compacted until it is in the object store, and until `min.compaction.lag.ms` after its append and after
-/// the timestamps of its records.
+/// A slice is not compacted until it is in the object store, and until `min.compaction.lag.ms` after the append of its
+/// newest record.
 fn is_too_young(state: &State, config: &TopicConfig, slice: &Slice, now: Timestamp) -> bool {
     if state.segments.inline().contains(slice.segment) {
         return true;
@@ -233,15 +256,7 @@ fn is_too_young(state: &State, config: &TopicConfig, slice: &Slice, now: Timesta
     if lag.is_zero() {
         return false;
     }
-    // A merge keeps only the newest append time, and those of version 0.4 have kept none. Waiting again must not exceed
-    // `max.compaction.lag.ms`.
-    let is_overdue =
-        config.max_compaction_lag.is_some_and(|max| now.since(slice.max_timestamp_or(now)) >= max.max(lag));
-    if is_overdue && state.segments.rewritten().contains_key(&slice.segment) {
-        return false;
-    }
-    let append_time = slice.append_time(&state.segments).unwrap_or(now);
-    append_time.max(slice.max_timestamp).saturating_add(lag) > now
+    slice.append_time(&state.segments).unwrap_or(now).saturating_add(lag) > now
 }
 
 fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<CompactionRound> {
@@ -264,6 +279,8 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
         slices.extend(source);
         ControlFlow::Continue(())
     });
+    let search = (tombstones_until > Offset::ZERO && topic.may_have_strays())
+        .then(|| TopicSearch { name: topic.name.clone(), partition_count: topic.partition_count() });
     (!slices.is_empty()).then_some(CompactionRound {
         on,
         stamp: types.stamps_append_time(),
@@ -271,6 +288,7 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
         clean_until: known.clean_until,
         until,
         tombstones_until,
+        search,
         slices,
     })
 }

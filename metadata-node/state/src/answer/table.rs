@@ -15,6 +15,7 @@ use carnax_rpc::{
 
 use super::page_limit;
 use crate::State;
+use crate::answer::unexpired::expired_until;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::page::Page;
 use crate::log::topic::{PartitionRef, Topic};
@@ -49,12 +50,15 @@ pub struct TableHealth {
 pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<TablePlan, Problem> {
     let (topic_id, topic) = state.topics.resolve(&request.topic)?;
     let (id, table) = state.tables.resolve(topic)?;
+    let retention = topic.typed.table.retention;
+    let time = state.retention_time(now, retention);
     let partitions =
         topic.partition_refs(topic_id).map(|PartitionRef { on, partition, .. }| TablePartition {
             log_start: partition.log_start,
             exported: table.current.offset(on.partition),
             stable: partition.stable_offset(),
             clean_until: state.compactions.get(on).clean_until,
+            expired_until: retention.and_then(|retention| expired_until(state, partition, retention, time)),
         });
     Ok(TablePlan {
         table: summary(state, id, table, topic, now),
@@ -62,12 +66,14 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         partitions: partitions.collect(),
         incarnation: state.cluster()?.incarnation,
         log_time: now,
+        has_keys_in_place: !topic.may_have_strays()
+            && topic.partitions.iter().all(|partition| partition.lost_strays.is_none()),
         grace_ms: millis(state.settings.typed.table_grace),
         commit_deadline_ms: millis(state.settings.typed.commit_deadline),
         schedule: table.schedule,
         level: state.cluster()?.level.0,
         backlog_until: backlog_until(state, table, topic, now),
-        deletions_paused_at: state.deletions_paused_at(),
+        deletions_paused_at: (time < now).then_some(time),
         is_claimed: false,
     })
 }
@@ -190,7 +196,7 @@ fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Time
     let expiry = table.schedule.expires_from.zip(topic.typed.table.retention);
     let expiry = expiry
         .map(|(from, retention)| from.saturating_add(retention))
-        .filter(|at| *at < state.deletion_time(now));
+        .filter(|at| *at < state.retention_time(now, topic.typed.table.retention));
     let expiry = expiry.or_else(|| purge_due_since(state, table, topic, now));
     if topic.typed.table.mode == TableMode::Off {
         return expiry.or_else(|| erasure_due_since(state, table, topic, now));

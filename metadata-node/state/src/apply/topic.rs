@@ -107,10 +107,16 @@ impl State {
             request.partitions.unwrap_or(0),
         )?;
         self.check_table_config(request)?;
+        if at.level >= FeatureLevel::ORDERED_GROWTH {
+            self.check_ordered_queues(request)?;
+        }
         let partitions = self.topics.partition_count;
         let altered = self.topics.alter(at, request, &self.segments, self.settings.default_durability())?;
         if at.level >= FeatureLevel::INLINE && self.topics.partition_count > partitions {
             self.inline_window.growths = self.inline_window.growths.saturating_add(1);
+        }
+        if at.level >= FeatureLevel::ORDERED_GROWTH && self.topics.partition_count > partitions {
+            self.groups.queues.note_growth(&self.topics, altered.topic_id);
         }
         if request.partitions.is_some() {
             self.groups.queues.topic_grew(&self.topics, &altered.name);
@@ -120,11 +126,28 @@ impl State {
         Ok(altered)
     }
 
+    fn check_ordered_queues(&self, request: &AlterTopic) -> Result<(), Problem> {
+        let (id, topic) = self.topics.resolve(&request.topic)?;
+        if request.partitions.is_none_or(|count| count <= topic.partition_count()) {
+            return Ok(());
+        }
+
+        // A copied queue is always behind its source, which has decided. It must not stop the copy of the new partitions.
+        let is_copy = |queue: &_| self.is_active_at_source(queue, id);
+        self.groups.queues.check_order_survives_growth(&self.topics, id, topic, is_copy)
+    }
+
     /// Moves the log start of an existing partition forward and drops everything below it. Returns the new log start.
     pub(crate) fn move_log_start(&mut self, at: Moment, on: TopicPartition, before: Offset) -> Offset {
+        let topic = self.topics.get_mut(on.topic).expect("the caller has found the topic");
+        topic.note_trim(at, on.partition, before, &self.segments);
+
+        if at.level >= FeatureLevel::COUNTED_LOSSES {
+            self.groups.queues.forget_letters(&self.topics, on, before);
+        }
+
         let mut pages = 0;
-        let partition = self.topics.get_mut(on.topic).and_then(|topic| topic.partition_mut(on.partition));
-        let partition = partition.expect("the caller has found the partition");
+        let partition = topic.partition_mut(on.partition).expect("the caller has found the partition");
         let dropped = partition.trim(before, &mut |page| {
             pages += 1;
             self.dead_pages.add(page, on, at, true);

@@ -16,7 +16,7 @@ pub(crate) use open::OpenRanges;
 use released::Releases;
 pub(crate) use slice::Slice;
 pub(crate) use slices::{Slices, Summary};
-pub(crate) use strays::Strays;
+pub(crate) use strays::{LostStrays, Strays};
 
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::append_time::KeptAppendTime;
@@ -38,6 +38,7 @@ pub(crate) struct Partition {
     pub(crate) open: OpenRanges,
     pub(crate) releases: Releases,
     pub(crate) strays: Strays,
+    pub(crate) lost_strays: Option<LostStrays>,
 }
 
 /// Bytes of a segment to be appended to a partition.
@@ -63,6 +64,7 @@ impl Default for Partition {
             open: OpenRanges::default(),
             releases: Releases::default(),
             strays: Strays::default(),
+            lost_strays: None,
         }
     }
 }

@@ -276,6 +276,9 @@ impl Topics {
         topic.typed = config.typed;
         topic.config = Arc::new(config.entries);
         topic.former_types = former_types;
+        if added > 0 {
+            topic.note_growth(at);
+        }
         topic.add_partitions(added);
         let (count, description) = (topic.quorum_count(), topic.describe(id));
         self.quorum_count = quorum_count.saturating_add(count);

@@ -24,12 +24,12 @@ use super::kafka::{KafkaBatchesRow, KafkaProducerRow};
 use super::mirror::MirrorRow;
 use super::page::{DeadPageRow, PageRow};
 use super::queue::{
-    BitmapRow, BlockRow, CopyRow, EndingsRow, ErrorRow, HolesRow, MovedRow, PastRow, PositionRow, QueueHead,
-    RunRow, StaleRow,
+    BitmapRow, BlockRow, CopyRow, EndingsRow, ErrorRow, GrowthRow, HolesRow, MovedRow, PastRow, PositionRow,
+    QueueHead, RunRow, StaleRow,
 };
 use super::registry::{SchemaRow, SubjectRow, VersionRow};
 use super::remembered::{KeyRow, OnceRow, ProducerRow};
-use super::strays::StraysRow;
+use super::strays::{LostStraysRow, StraysRow};
 use super::table::TableRow;
 use super::token::{ConfiguredRow, OwnerRow, PrincipalRow, TokenRow};
 use super::transaction::{OpenRangeRow, PartRow, PendingOffsetRow, TransactionRow, WaitsRow};
@@ -128,6 +128,7 @@ pub(super) enum Frame {
     QueueBookmark(TopicId, Arc<Bookmark>),
     Holes(HolesRow),
     AbandonedLetters(HolesRow),
+    Growth(GrowthRow),
     Marks(Vec<BlockRow>),
     PastMarks(PastRow),
     QueueSchedule(Vec<BlockRow>),
@@ -155,6 +156,7 @@ pub(super) enum Frame {
     TransactionWaits(Vec<WaitsRow>),
     OnceScans(Vec<(TopicId, u128)>),
     Strays(Vec<StraysRow>),
+    LostStrays(Vec<LostStraysRow>),
     End(End),
 }
 
@@ -163,7 +165,12 @@ impl Frame {
     pub(super) fn continues_topic(&self) -> bool {
         matches!(
             self,
-            Self::Partitions(_) | Self::Slices(_) | Self::Tokens(_) | Self::Strays(_) | Self::Pages(_)
+            Self::Partitions(_)
+                | Self::Slices(_)
+                | Self::Tokens(_)
+                | Self::Strays(_)
+                | Self::LostStrays(_)
+                | Self::Pages(_)
         )
     }
 }

@@ -321,6 +321,7 @@ impl StateReader {
             Frame::QueueCopies(rows) => self.add_rows(rows, queue::add_copy),
             Frame::QueueLetters(row) => queue::add_letters(&mut self.state, row),
             Frame::AbandonedLetters(row) => queue::add_abandoned_letters(&mut self.state, row),
+            Frame::Growth(row) => queue::add_growth(&mut self.state, row),
             Frame::Holes(row) => queue::add_holes(&mut self.state, row),
             Frame::Tables(rows) => self.add_rows(rows, table::add),
             Frame::Mirrors(rows) => self.add_rows(rows, mirror::add),
@@ -353,6 +354,9 @@ impl StateReader {
                 add_slices(Arc::make_mut(partition), rows)
             }
             Frame::Tokens(rows) => self.add_tokens(rows),
+            Frame::LostStrays(rows) => {
+                super::strays::read_lost(self.topic.as_mut().map(|(_, topic, _)| topic), rows)
+            }
             Frame::Strays(rows) => super::strays::read(self.topic.as_mut().map(|(_, topic, _)| topic), rows),
             Frame::Pages(rows) => {
                 let (_, topic, _) = self.topic.as_mut().ok_or("pages before a topic")?;

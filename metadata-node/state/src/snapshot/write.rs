@@ -191,6 +191,7 @@ fn write_topic(id: TopicId, topic: &Topic, frames: &mut Frames<'_>) -> io::Resul
     let tokens = tokens.filter_map(|(index, partition)| Some((index, partition.fencing_token.clone()?)));
     frames.put_rows(tokens, Frame::Tokens)?;
     frames.put_rows(super::strays::rows(topic), Frame::Strays)?;
+    frames.put_rows(super::strays::lost_rows(topic), Frame::LostStrays)?;
     frames.put_rows(page::rows(topic), Frame::Pages)
 }
 
@@ -259,6 +260,9 @@ fn write_queues(queues: &Queues, frames: &mut Frames<'_>) -> io::Result<()> {
     }
     for row in queues.abandoned_letters.0.clone() {
         frames.put(&Frame::AbandonedLetters(row))?;
+    }
+    for row in queues.grown_at.clone() {
+        frames.put(&Frame::Growth(row))?;
     }
     queue::block_rows(&queues.marks.blocks).try_for_each(|rows| frames.put(&Frame::Marks(rows)))?;
     for (on, past) in &queues.marks.past {

@@ -204,3 +204,32 @@ pub(crate) fn golden() -> (Entry, Cluster) {
     let commands = vec![check, commit(model.writer.session, 9, vec![placed])];
     (Entry { level: FeatureLevel::V0_7, log_time: at(START), commands }, model.writer.cluster)
 }
+
+#[test]
+fn a_trimmed_stray_value_puts_older_records_in_doubt_from_level_17_on() {
+    for (level, expected) in [(FeatureLevel::V0_7, None), (FeatureLevel::V0_8, Some(Offset::ZERO..Offset(1)))]
+    {
+        let mut model = Model::new(level, 2);
+        for partition in [None, Some(1), None] {
+            model.take(Step::Append { hash: 0, partition });
+        }
+        model.take(Step::Trim(1));
+
+        model.writer.cluster.state = read_snapshot(&snapshot_bytes(&model.writer.cluster.state)).unwrap();
+        assert_eq!(model.locate(0).overtaken.map(|range| range.from..range.until), expected);
+        assert_eq!(model.locate(1).overtaken, None);
+    }
+}
+
+#[test]
+fn a_growth_that_moves_a_key_to_its_stray_value_puts_that_in_doubt_after_a_trim() {
+    let mut model = Model::new(FeatureLevel::V0_8, 2);
+    for partition in [Some(1), None] {
+        model.take(Step::Append { hash: 4, partition });
+    }
+    model.take(Step::Trim(0));
+    assert_eq!(model.locate(4).overtaken, None);
+
+    model.take(Step::Grow(1));
+    assert_eq!(model.locate(4).overtaken.map(|range| range.from..range.until), Some(Offset::ZERO..Offset(1)));
+}

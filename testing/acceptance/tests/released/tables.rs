@@ -112,10 +112,14 @@ impl Tables<'_> {
             ensure!(contains(&condition, &expected), "condition with lost rows: {condition}");
 
             self.client.send(&Call::post_empty(format!("/v1/tables/{topic}/rebuild"))).await?;
+            // Both partitions have the same keys, which the rebuild finds.
             wait::until("rebuild", async || {
-                Ok((self.describe(topic).await?["condition"]["state"] == "complete").then_some(()))
+                let cause = self.describe(topic).await?["condition"]["causes"][0].take();
+                Ok((cause["kind"] == "shared_keys").then_some(()))
             })
             .await?;
+            let accept = json!({"step": "accept"});
+            self.client.send(&Call::post(format!("/v1/tables/{topic}/repair"), &accept)?).await?;
         }
 
         let rows = self.load(topic).await?.rows.len();

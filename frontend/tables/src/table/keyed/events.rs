@@ -14,6 +14,7 @@ use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::FetchFrom;
 use carnax_table::{Capture, Changes, Event, EventReader, OffsetRange, PartitionState, Table};
 
+use super::placement::needs_keys;
 use crate::table::convert::{Converter, KEPT_BYTES_MAX, Selection, TIME_CHECK_RECORDS};
 use crate::table::plan::Plan;
 use crate::table::read::{Damage, LogReader};
@@ -67,6 +68,7 @@ impl<'a, 'b> Events<'a, 'b> {
     ) -> Result<(Changes, Vec<OffsetRange>), Problem> {
         let mut changes = Changes::new(self.plan.is_cdc.then(|| capture(self.plan, table)));
         changes.kind = self.plan.key_kind();
+        changes.changed_keys = needs_keys(self.plan, table).then(BTreeMap::new);
         let mut backlog = self.plan.backlog();
         // If there is no time for all, each partition gets its turn as its backlog grows.
         backlog.sort_by_key(|range| Reverse(range.end - range.start));

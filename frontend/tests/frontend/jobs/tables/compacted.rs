@@ -218,7 +218,7 @@ async fn similar_keys_of_different_partitions_have_their_own_rows() {
     assert_eq!(numbers(&frontend).await, Vec::from_iter(0..200));
     put_similar_keys(&frontend, 0, 200).await;
     assert_eq!(numbers(&frontend).await, Vec::from_iter(100..300));
-    assert_eq!(describe(&frontend).await["condition"]["state"], "complete");
+    assert_eq!(describe(&frontend).await["condition"]["causes"][0]["kind"], "shared_keys");
 
     configure(&frontend, "table.mode", "off").await;
     put(&frontend, "10001", None).await;

@@ -133,6 +133,10 @@ async fn a_table_with_seeded_hashes_goes_on_and_is_uncertain_until_its_rebuild()
 
         assert!(frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.status.is_success());
         assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(400..500)));
+        // Both partitions have the same keys.
+        let causes = describe(&frontend).await["condition"]["causes"].take();
+        assert_eq!(json!([causes[0]["kind"], causes[1]]), json!(["shared_keys", null]), "{version}");
+        frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
         assert_eq!(describe(&frontend).await["condition"]["state"], "complete", "{version}");
     }
 }

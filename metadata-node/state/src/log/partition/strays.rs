@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use carnax_core::offset::Offset;
+use carnax_core::time::Timestamp;
 use carnax_rpc::keys::{CheckedKeys, KeyModulus};
 
 /// No readable record outside of `from..until` is a stray value. The default knows nothing, as below level 16.
@@ -19,6 +20,25 @@ pub(crate) struct Strays {
     pub(crate) is_confirmed: bool,
     /// A count of the topic's stray appends, and an offset from which on all records are newer than these appends.
     pub(crate) newer: Option<(u64, Offset)>,
+}
+
+/// What is known about the possible stray values that retention or a trim has deleted. Feature level 17.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LostStrays {
+    /// None of them was appended later.
+    pub(crate) appended: Timestamp,
+    /// The modulus of their keys.
+    pub(crate) modulus: KeyModulus,
+}
+
+impl LostStrays {
+    /// Adds the records that were lost earlier.
+    pub(crate) fn and(self, earlier: Option<Self>) -> Self {
+        earlier.map_or(self, |earlier| Self {
+            appended: self.appended.max(earlier.appended),
+            modulus: self.modulus.and(earlier.modulus),
+        })
+    }
 }
 
 impl Default for Strays {
