@@ -41,7 +41,8 @@ use crate::tasks::key_keeper::KeyKeeper;
 use crate::tasks::start_check::{self, Attempt, StartCheck};
 use crate::tasks::{
     announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, group_evictions,
-    hand_over, page_in, queue_losses, queue_wakeups, retention, transactions, upgrade, usage_reporter,
+    hand_over, lifecycle_check, page_in, queue_losses, queue_wakeups, retention, transactions, upgrade,
+    usage_reporter,
 };
 use crate::tls;
 
@@ -355,6 +356,7 @@ async fn serve(
     let services = [
         expire_members::run(handle.clone(), stop.clone()).boxed(),
         due_jobs::run(handle.clone(), Arc::clone(&node.queues), node.maintenance_queue, stop.clone()).boxed(),
+        lifecycle_check::run(handle.clone(), stop.clone()).boxed(),
         concerns::run(handle.clone(), Arc::clone(&node.network), stop.clone()).boxed(),
         usage_reporter::run(handle.clone(), node.network, stop.clone()).boxed(),
         erasures::run(handle.clone(), Arc::clone(&node.store), stop.clone()).boxed(),

@@ -5,5 +5,6 @@ pub(crate) mod bucket_identity;
 pub(crate) mod components;
 pub(crate) mod identity;
 pub(crate) mod join;
+pub(crate) mod lifecycle;
 pub(crate) mod pairing;
-mod traces;
+pub(crate) mod traces;

@@ -17,6 +17,7 @@ pub(crate) mod group_evictions;
 pub(crate) mod hand_over;
 pub(crate) mod incarnation_check;
 pub(crate) mod key_keeper;
+pub(crate) mod lifecycle_check;
 pub(crate) mod page_in;
 pub(crate) mod queue_losses;
 pub(crate) mod queue_wakeups;

@@ -19,7 +19,7 @@ RECORD_BYTES, PARTITIONS = 10_000, 12
 AGE_SECONDS_MAX, MEMORY_MIB_MAX = 30, 512
 IDLE_SECONDS, MONTH_SECONDS = 10, 30 * 86_400
 # The default prices of the cluster settings. HEAD needs the permission of GET.
-DOLLARS = {"s3:PutObject": 5e-6, "s3:ListBucket": 5e-6, "s3:GetObject": 4e-7, "s3:DeleteObject": 0}
+DOLLARS = {"s3:PutObject": 5e-6, "s3:ListBucket": 5e-6, "s3:GetObject": 4e-7, "s3:GetLifecycleConfiguration": 4e-7, "s3:DeleteObject": 0}
 
 
 @contextlib.contextmanager

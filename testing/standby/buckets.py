@@ -27,7 +27,7 @@ from harness.network import Loopback
 from harness.servers import Cluster
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
-READING = {"s3:GetObject", "s3:ListBucket"}
+READING = {"s3:GetLifecycleConfiguration", "s3:GetObject", "s3:ListBucket"}
 # Otherwise, the S3 client may search the network for a region.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 

@@ -171,6 +171,14 @@ impl Service for Bucket {
         Ok(Listed { objects, more, next: page.page_token })
     }
 
+    async fn harmful_rules(&self) -> Result<Option<Vec<String>>, FailedAttempt> {
+        Ok(match self.cloud {
+            Cloud::Google => None,
+            // Only Azure's management API has the rules, and no header shows them.
+            Cloud::Azure => Some(Vec::new()),
+        })
+    }
+
     fn delete_keys_max(&self) -> usize {
         match self.cloud {
             // Each key is a request, and only ten of a batch run at a time.

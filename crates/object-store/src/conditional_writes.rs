@@ -124,7 +124,7 @@ fn content(key: &str, writer: usize) -> Bytes {
     line.repeat(OBJECT_BYTES.div_ceil(line.len())).into()
 }
 
-async fn delete(store: &dyn ObjectStore, keys: &[String]) {
+pub(crate) async fn delete(store: &dyn ObjectStore, keys: &[String]) {
     let deleted = tokio::time::timeout(DELETE_TIME_MAX, store.delete_many(keys)).await;
     let failure = match deleted {
         Ok(results) => results.into_iter().find_map(Result::err).map(|error| error.to_string()),

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 use crate::error::{ErrorMessage, ObjectStoreError};
 use crate::payload::Payload;
-use crate::store::{GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, StoreFuture};
+use crate::store::{GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, RuleSample, StoreFuture};
 use crate::verb::Verb;
 use crate::version::Version;
 
@@ -90,6 +90,8 @@ struct State {
     retries: Option<u32>,
     /// Replaces the clock of the inner store.
     clock: Option<Arc<dyn Clock>>,
+    /// Replaces the lifecycle rules of the inner store.
+    harmful_rules: Option<Vec<String>>,
 }
 
 impl<S: ObjectStore> FaultStore<S> {
@@ -124,6 +126,11 @@ impl<S: ObjectStore> FaultStore<S> {
     /// Limits the retries that callers can [take](ObjectStore::take_retry) from now on.
     pub fn limit_retries(&self, retries: u32) {
         self.state().retries = Some(retries);
+    }
+
+    /// Gives the store lifecycle rules that only have these descriptions. Each search for them counts as a GET.
+    pub fn set_harmful_rules(&self, rules: Vec<String>) {
+        self.state().harmful_rules = Some(rules);
     }
 
     /// Gives the store a clock of its own. Each reading counts as a HEAD.
@@ -296,6 +303,13 @@ impl<S: ObjectStore> ObjectStore for FaultStore<S> {
         let Some(clock) = self.state().clock.clone() else { return self.inner.time(key) };
         let work = async move { Ok(Some(Timestamp::from_millis(clock.wall().millis() / 1_000 * 1_000))) };
         self.with_fault(Verb::Head, key, work.boxed()).boxed()
+    }
+
+    fn find_harmful_rules<'a>(&'a self, sample: RuleSample<'a>) -> StoreFuture<'a, Vec<String>> {
+        let Some(rules) = self.state().harmful_rules.clone() else {
+            return self.inner.find_harmful_rules(sample);
+        };
+        self.with_fault(Verb::Get, "?lifecycle", async { Ok(rules) }.boxed()).boxed()
     }
 
     fn take_requests(&self) -> StoreRequests {

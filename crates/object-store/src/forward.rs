@@ -12,7 +12,8 @@ use crate::error::ObjectStoreError;
 use crate::payload::Payload;
 use crate::s3::S3Store;
 use crate::store::{
-    DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, SignedRead, StoreFuture,
+    DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, RuleSample, SignedRead,
+    StoreFuture,
 };
 use crate::version::Version;
 
@@ -67,6 +68,10 @@ macro_rules! forward_to {
 
         fn time<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<Timestamp>> {
             $inner(self).time(key)
+        }
+
+        fn find_harmful_rules<'a>(&'a self, sample: RuleSample<'a>) -> StoreFuture<'a, Vec<String>> {
+            $inner(self).find_harmful_rules(sample)
         }
 
         fn take_requests(&self) -> StoreRequests {

@@ -28,6 +28,7 @@ mod conditional_writes;
 pub mod contract;
 mod date_header;
 mod error;
+mod expiration_header;
 mod fault;
 mod folder;
 mod forward;
@@ -59,7 +60,7 @@ pub use requests::RequestCounter;
 pub use s3::{S3Settings, S3Store};
 pub use store::{
     DELETE_BATCH_KEYS_MAX, DelegatedRead, GetRange, HedgeCounts, LIST_PAGE_KEYS_MAX, ListPage, ListedObject,
-    ObjectHead, ObjectStore, SignedRead, StoreFuture,
+    ObjectHead, ObjectStore, RuleSample, SignedRead, StoreFuture,
 };
 pub use stored_key::{read_server_key, with_stored_key};
 pub use url::{Cloud, InvalidObjectStoreUrl, ObjectStoreUrl};

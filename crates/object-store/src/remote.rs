@@ -10,6 +10,7 @@ pub(crate) mod attempt;
 pub(crate) mod body;
 pub(crate) mod count;
 mod hedge;
+mod lifecycle;
 mod race;
 mod read;
 mod retry;
@@ -31,7 +32,8 @@ use crate::error::ObjectStoreError;
 use crate::payload::Payload;
 use crate::requests::RequestCounter;
 use crate::store::{
-    DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, SignedRead, StoreFuture,
+    DelegatedRead, GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, RuleSample, SignedRead,
+    StoreFuture,
 };
 use crate::verb::Verb;
 use crate::version::Version;
@@ -188,6 +190,10 @@ impl ObjectStore for RemoteStore {
 
     fn time<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<Timestamp>> {
         self.date(key).boxed()
+    }
+
+    fn find_harmful_rules<'a>(&'a self, sample: RuleSample<'a>) -> StoreFuture<'a, Vec<String>> {
+        self.harmful_rules(sample).boxed()
     }
 
     fn take_requests(&self) -> StoreRequests {

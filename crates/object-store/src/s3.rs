@@ -57,7 +57,7 @@ impl S3Store {
     /// # Errors
     /// `Denied` without the permission `s3:GetLifecycleConfiguration`; any other error if the server does not have this setting.
     pub async fn harmful_rules(&self) -> Result<Vec<String>, ObjectStoreError> {
-        let outcome = self.remote.with_retries(0, || self.bucket.harmful_rules()).await;
+        let outcome = self.remote.with_retries(0, || self.bucket.read_harmful_rules()).await;
         outcome.into_result(Verb::Get, &self.bucket.name)
     }
 

@@ -133,6 +133,14 @@ pub trait ObjectStore: fmt::Debug + Send + Sync {
         async { Ok(None) }.boxed()
     }
 
+    /// Describes the lifecycle rules that delete or archive the objects of this store, as far as the store shows them.
+    ///
+    /// It reads the rules if it may. Otherwise, it looks for an expiration in the headers of the `sample`, which needs no further
+    /// permission. A store without such rules, like a local folder, sends no request.
+    fn find_harmful_rules<'a>(&'a self, _sample: RuleSample<'a>) -> StoreFuture<'a, Vec<String>> {
+        async { Ok(Vec::new()) }.boxed()
+    }
+
     /// Returns the number of requests since the previous call and resets it. Every attempt is counted when it ends. All
     /// users of a store share the counters. Stores without requests count what S3 would have needed without failures.
     fn take_requests(&self) -> StoreRequests;
@@ -148,6 +156,15 @@ pub trait ObjectStore: fmt::Debug + Send + Sync {
     fn take_retry(&self) -> bool {
         true
     }
+}
+
+/// The objects whose expiration [`ObjectStore::find_harmful_rules`] reads.
+#[derive(Debug, Clone, Copy)]
+pub enum RuleSample<'a> {
+    /// The first object of each of these folders. Each costs a LIST and a HEAD.
+    Folders(&'a [String]),
+    /// A temporary object, for an empty store. Its key contains this random number.
+    Probe(u128),
 }
 
 /// A `GET` or `HEAD` request that another program will send.

@@ -51,6 +51,7 @@ kinds! {
     Fenced = "fenced",
     Clock = "clock",
     ObjectStore = "object_store",
+    LifecycleRule = "lifecycle_rule",
     Audit = "audit",
     Flush = "flush",
     Merge = "merge",

@@ -45,6 +45,12 @@ data "aws_iam_policy_document" "node" {
     actions   = ["s3:ListBucket"]
     resources = [var.bucket_arn]
   }
+  # Without it, the nodes miss the lifecycle rules that archive objects, and a new cluster those for a part of its prefix.
+  statement {
+    sid       = "CheckLifecycleRules"
+    actions   = ["s3:GetLifecycleConfiguration"]
+    resources = [var.bucket_arn]
+  }
   statement {
     sid       = "InstallBinaries"
     actions   = ["s3:GetObject"]

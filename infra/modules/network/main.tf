@@ -72,7 +72,7 @@ data "aws_iam_policy_document" "s3_endpoint" {
     sid = "LogBucketOnly"
     actions = [
       "s3:GetObject", "s3:GetObjectVersion", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListBucket",
-      "s3:GetBucketLocation",
+      "s3:GetBucketLocation", "s3:GetLifecycleConfiguration",
     ]
     resources = [
       var.bucket_arn,

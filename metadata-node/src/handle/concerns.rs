@@ -100,6 +100,7 @@ impl Handle {
         concerns.extend(self.upgrade_concern());
         concerns.extend(self.clock_concerns());
         concerns.extend(self.findings().lost_identity.clone());
+        concerns.extend(self.findings().harmful_rules.clone());
         let now = self.stamper().own_clocks().monotonic;
         concerns.extend(self.findings().requests.concerns(status.term, now));
         concerns.extend(self.findings().of_frontends.concerns(now));

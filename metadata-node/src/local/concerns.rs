@@ -59,6 +59,8 @@ pub(crate) struct Findings {
     pub(crate) witness_failure: Option<String>,
     /// That the bucket has no identity, and this node cannot write it again.
     pub(crate) lost_identity: Option<Concern>,
+    /// That lifecycle rules delete or archive objects, according to the last check of this node.
+    pub(crate) harmful_rules: Option<Concern>,
     pub(crate) of_frontends: FrontendConcerns,
     pub(crate) requests: RecentRequests,
     /// By frontend: when it has last reported, and since when its records wait.

@@ -28,6 +28,7 @@ use carnax_rpc::standby::{BucketRole, STANDBY};
 use serde::{Deserialize, Serialize};
 
 use super::bucket_identity::{BucketId, BucketIdentity};
+use super::lifecycle::HarmfulRules;
 use super::traces::Traces;
 
 /// `cluster/bootstrap.json`: replaced only by a restore, and written again by the leader if it is lost.
@@ -65,6 +66,9 @@ pub enum BootstrapError {
     /// Two nodes could both create a cluster in this object store.
     #[error("cannot create a cluster in this object store")]
     UnfitObjectStore(#[source] ConditionalWriteError),
+    /// The bucket would lose the records of a new cluster.
+    #[error("cannot create a cluster: {0}; {remedy}", remedy = HarmfulRules::REMEDY)]
+    HarmfulRules(HarmfulRules),
     /// The document has an unknown format.
     #[error("cannot read {key}: {reason}")]
     Unreadable {
@@ -153,7 +157,7 @@ impl BootstrapError {
 /// Tries to create the cluster. May be repeated, also after a crash.
 ///
 /// `wanted` is the document to write; without one, the node only reads. Before it writes, it checks that the store
-/// supports conditional writes.
+/// keeps its objects and supports conditional writes.
 pub(crate) async fn claim(
     store: &dyn ObjectStore,
     entropy: &dyn Entropy,
@@ -168,7 +172,11 @@ pub(crate) async fn claim(
         return Err(BootstrapError::UnknownObjects { incarnation });
     }
 
-    match check_conditional_writes(store, entropy.next_u128()).await {
+    let seed = entropy.next_u128();
+    if let Some(rules) = HarmfulRules::probe(store, seed).await? {
+        return Err(BootstrapError::HarmfulRules(rules));
+    }
+    match check_conditional_writes(store, seed).await {
         Ok(()) => {}
         Err(ConditionalWriteError::ObjectStore(error)) => return Err(error.into()),
         Err(error) => return Err(BootstrapError::UnfitObjectStore(error)),

@@ -23,6 +23,7 @@ mod hand_over;
 mod identity;
 mod jobs;
 mod leases;
+mod lifecycle;
 mod offset_commits;
 mod queues;
 mod restores;

@@ -13,7 +13,8 @@ use std::time::Duration;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::dto::{
-    DeleteObjectsInput, DeleteObjectsOutput, GetObjectInput, GetObjectOutput, HeadObjectInput,
+    DeleteObjectsInput, DeleteObjectsOutput, GetBucketLifecycleConfigurationInput,
+    GetBucketLifecycleConfigurationOutput, GetObjectInput, GetObjectOutput, HeadObjectInput,
     HeadObjectOutput, ListObjectsV2Input, ListObjectsV2Output, PutObjectInput, PutObjectOutput,
 };
 use s3s::{S3, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
@@ -25,7 +26,14 @@ use crate::{ACCESS_KEY, BUCKET, SECRET_KEY};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 /// The operations that [`AuthorizedBucket`] implements.
-const OPERATIONS: [&str; 5] = ["PutObject", "GetObject", "HeadObject", "ListObjectsV2", "DeleteObjects"];
+const OPERATIONS: [&str; 6] = [
+    "PutObject",
+    "GetObject",
+    "HeadObject",
+    "ListObjectsV2",
+    "DeleteObjects",
+    "GetBucketLifecycleConfiguration",
+];
 
 /// The address of the program that decides.
 #[derive(Debug, Clone, Copy)]
@@ -135,6 +143,15 @@ impl S3 for AuthorizedBucket {
         let object = Resource::Object(&request.input.key);
         self.authorizer.require(caller.as_ref(), "s3:GetObject", object).await?;
         self.authorizer.conceal_absence(caller.as_ref(), self.bucket.head_object(request).await).await
+    }
+
+    async fn get_bucket_lifecycle_configuration(
+        &self,
+        request: S3Request<GetBucketLifecycleConfigurationInput>,
+    ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
+        let bucket = Resource::Bucket { prefix: None };
+        self.authorizer.require(request.credentials.as_ref(), "s3:GetLifecycleConfiguration", bucket).await?;
+        self.bucket.get_bucket_lifecycle_configuration(request).await
     }
 
     async fn list_objects_v2(

@@ -10,7 +10,8 @@ use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, stream};
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
-    DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ETagCondition, GetObjectInput,
+    DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, ETagCondition,
+    GetBucketLifecycleConfigurationInput, GetBucketLifecycleConfigurationOutput, GetObjectInput,
     GetObjectOutput, HeadObjectInput, HeadObjectOutput, ListObjectsV2Input, ListObjectsV2Output, Metadata,
     Object, PutObjectInput, PutObjectOutput, StreamingBlob,
 };
@@ -18,6 +19,7 @@ use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
 use crate::bandwidth::Bandwidth;
 use crate::latency::{Latency, PairedPuts, ResponseTimes, mix};
+use crate::lifecycle::Lifecycle;
 use crate::{BUCKET, Fault, Operation, Quirk};
 
 /// A status that closes the connection instead of being sent.
@@ -50,6 +52,7 @@ struct State {
     /// Number of received requests and stored objects, to order them.
     events: u64,
     quirk: Option<Quirk>,
+    lifecycle: Option<Lifecycle>,
 }
 
 #[derive(Clone)]
@@ -76,6 +79,15 @@ impl Shared {
 
     pub(crate) fn imitate(&self, quirk: Quirk) {
         self.state().quirk = Some(quirk);
+    }
+
+    pub(crate) fn set_lifecycle(&self, lifecycle: Option<Lifecycle>) {
+        self.state().lifecycle = lifecycle;
+    }
+
+    fn expiration(&self, key: &str) -> Option<String> {
+        let state = self.state();
+        state.lifecycle?.expiration(key, state.quirk == Some(Quirk::ExpirationOfNoncurrentVersions))
     }
 
     fn check_headers(&self, headers: &HeaderMap) -> S3Result<()> {
@@ -282,6 +294,7 @@ impl S3 for Bucket {
         }
         // As in Amazon S3, equal content has equal entity tags.
         let tag = format!("{:08x}{:x}", crc32c::crc32c(&bytes), bytes.len());
+        let expiration = self.shared.expiration(&input.key);
         {
             let mut state = self.shared.state();
             if state.refused.iter().any(|part| input.key.contains(part.as_str())) {
@@ -312,6 +325,7 @@ impl S3 for Bucket {
         let output = PutObjectOutput {
             e_tag: Some(ETag::Strong(tag)),
             checksum_crc32c: Some(checksum),
+            expiration,
             ..PutObjectOutput::default()
         };
         after_execution(fault, output).await
@@ -338,6 +352,7 @@ impl S3 for Bucket {
             content_range,
             e_tag: Some(ETag::Strong(stored.tag)),
             body: Some(body(bytes, fault == Fault::ShortBody, self.shared.bandwidth())),
+            expiration: self.shared.expiration(&input.key),
             ..GetObjectOutput::default()
         };
         after_execution(fault, output).await
@@ -355,9 +370,20 @@ impl S3 for Bucket {
             checksum_crc32c: input.checksum_mode.and(stored.checksum),
             metadata: stored.metadata,
             e_tag: Some(ETag::Strong(stored.tag)),
+            expiration: self.shared.expiration(&input.key),
             ..HeadObjectOutput::default()
         };
         after_execution(fault, output).await
+    }
+
+    async fn get_bucket_lifecycle_configuration(
+        &self,
+        request: S3Request<GetBucketLifecycleConfigurationInput>,
+    ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
+        let (fault, _request) = self.before_execution(Operation::Get, &request.input.bucket, None).await?;
+        let lifecycle =
+            self.shared.state().lifecycle.ok_or_else(|| s3_error!(NoSuchLifecycleConfiguration))?;
+        after_execution(fault, lifecycle.configuration()?).await
     }
 
     async fn list_objects_v2(

@@ -21,6 +21,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::lifecycle::EXPIRY_DATE;
 use crate::{BUCKET, Fault};
 
 /// The OAuth token with all permissions.
@@ -44,6 +45,7 @@ struct Bucket {
     objects: BTreeMap<String, Object>,
     generation: u64,
     script: VecDeque<Fault>,
+    expires: bool,
 }
 
 #[derive(Debug)]
@@ -71,6 +73,11 @@ impl GoogleTestServer {
 
     pub fn endpoint(&self) -> String {
         format!("http://{}", self.address)
+    }
+
+    /// Adds or removes a lifecycle rule that deletes objects by their age. Reads announce it, but it deletes nothing.
+    pub fn set_expiration(&self, expires: bool) {
+        self.bucket.lock().unwrap_or_else(PoisonError::into_inner).expires = expires;
     }
 
     /// Adds faults for the next requests of any kind. Only those with `Fail` or `Vanish` in their name have an effect.
@@ -181,6 +188,8 @@ impl Bucket {
                 (response, object.bytes.slice(first..=last))
             }
         };
+        let response =
+            if self.expires { response.header("x-goog-expiration", EXPIRY_DATE) } else { response };
         Ok(response.header("content-length", bytes.len()).body(bytes.into()))
     }
 

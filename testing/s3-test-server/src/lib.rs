@@ -11,6 +11,7 @@ mod bandwidth;
 mod bucket;
 mod google;
 mod latency;
+mod lifecycle;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -35,6 +36,7 @@ use bucket::{Bucket, CLOSE_CONNECTION, Shared};
 pub use google::{GOOGLE_TOKEN, GoogleTestServer};
 use latency::PairedPuts;
 pub use latency::{Latency, ResponseTimes};
+pub use lifecycle::{Lifecycle, RuleAction};
 
 /// The only bucket.
 pub const BUCKET: &str = "test-bucket";
@@ -100,6 +102,8 @@ pub enum Quirk {
     UnquotedTags,
     /// Headers with a CRC32 or CRC32C get status 501.
     NoCrcChecksums,
+    /// Rules for noncurrent versions cause the header `x-amz-expiration` too, as in some versions of Ceph.
+    ExpirationOfNoncurrentVersions,
 }
 
 /// The server. Dropping it closes all connections.
@@ -156,6 +160,11 @@ impl S3TestServer {
     /// Behaves like another provider from now on.
     pub fn imitate(&self, quirk: Quirk) {
         self.shared.imitate(quirk);
+    }
+
+    /// Replaces or removes the lifecycle configuration. Reading it counts as a get.
+    pub fn set_lifecycle(&self, lifecycle: Option<Lifecycle>) {
+        self.shared.set_lifecycle(lifecycle);
     }
 
     /// Rejects all puts whose key contains one of these strings with 403 `AccessDenied`. Replaces the previous list.

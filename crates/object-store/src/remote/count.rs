@@ -6,9 +6,9 @@ use aws_smithy_runtime_api::client::http::{HttpConnector, HttpConnectorFuture, S
 use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 
 use super::attempt::is_connect_error;
-use crate::date_header;
 use crate::requests::RequestCounter;
 use crate::verb::Verb;
+use crate::{date_header, expiration_header};
 
 #[derive(Debug)]
 pub(crate) struct CountingConnector {
@@ -28,6 +28,7 @@ impl HttpConnector for CountingConnector {
                 _ => drop(sent),
             }
             response.iter().for_each(date_header::note);
+            response.iter().for_each(expiration_header::note);
             response
         })
     }

@@ -37,6 +37,9 @@ pub(crate) trait Service: fmt::Debug + Send + Sync {
         Ok(None)
     }
 
+    /// Describes each lifecycle rule that deletes or archives current objects; `None` if only the headers of objects show them.
+    async fn harmful_rules(&self) -> Result<Option<Vec<String>>, FailedAttempt>;
+
     /// The maximum number of keys for [`delete`](Self::delete).
     fn delete_keys_max(&self) -> usize;
 

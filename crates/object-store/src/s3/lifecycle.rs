@@ -27,7 +27,7 @@ impl Bucket {
         Ok(days.map_or(NoncurrentVersions::KeptForever, NoncurrentVersions::ExpireAfterDays))
     }
 
-    pub(super) async fn harmful_rules(&self) -> Result<Vec<String>, FailedAttempt> {
+    pub(super) async fn read_harmful_rules(&self) -> Result<Vec<String>, FailedAttempt> {
         let rules = self.enabled_rules().await?;
         let prefix = self.prefix.join("");
 

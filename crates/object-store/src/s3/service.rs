@@ -92,6 +92,14 @@ impl Service for Bucket {
         super::signing::sign(self, read).await.map(Some)
     }
 
+    async fn harmful_rules(&self) -> Result<Option<Vec<String>>, FailedAttempt> {
+        match self.read_harmful_rules().await {
+            // The caller lacks the permission, or the server lacks the request.
+            Err(failed) if !failed.is_transient() => Ok(None),
+            rules => rules.map(Some),
+        }
+    }
+
     fn delete_keys_max(&self) -> usize {
         DELETE_BATCH_KEYS_MAX
     }

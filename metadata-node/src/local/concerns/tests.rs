@@ -103,7 +103,8 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
             &Kind::Upgrade,
             &Kind::Fenced,
             &Kind::Clock,
-            &Kind::ObjectStore
+            &Kind::ObjectStore,
+            &Kind::LifecycleRule
         ]
     );
 }

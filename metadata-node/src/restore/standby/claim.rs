@@ -13,6 +13,7 @@ use super::settings::FollowSettings;
 use super::{Bucket, Standby};
 use crate::restore::{Named, fence};
 use crate::startup::bucket_identity::BucketIdentity;
+use crate::startup::lifecycle::HarmfulRules;
 
 /// How a follower gets its bucket, after all checks.
 pub(super) struct Claim {
@@ -174,7 +175,12 @@ async fn check_empty(bucket: &Bucket) -> Result<(), StandbyError> {
 
 async fn check_store(standby: &Standby) -> Result<(), StandbyError> {
     let store = &*standby.bucket.store;
-    match check_conditional_writes(store, standby.entropy.next_u128()).await {
+    let seed = standby.entropy.next_u128();
+    if let Some(rules) = HarmfulRules::probe(store, seed).await? {
+        return Err(StandbyError::HarmfulRules(rules));
+    }
+
+    match check_conditional_writes(store, seed).await {
         Ok(()) => Ok(()),
         Err(ConditionalWriteError::ObjectStore(error)) => Err(error.into()),
         Err(error) => Err(StandbyError::Unfit(error)),

@@ -7,6 +7,7 @@ use carnax_object_store::{ConditionalWriteError, ObjectStoreError};
 
 use crate::restore::{Named, RestoreError};
 use crate::startup::identity::IdentityError;
+use crate::startup::lifecycle::HarmfulRules;
 use crate::tasks::backup::VaultError;
 
 /// The keys in a message.
@@ -65,6 +66,8 @@ pub enum StandbyError {
     NotEmpty,
     #[error("cannot keep a standby in this object store")]
     Unfit(#[source] ConditionalWriteError),
+    #[error("cannot keep a standby: {0}; {remedy}", remedy = HarmfulRules::REMEDY)]
+    HarmfulRules(HarmfulRules),
     #[error(
         "this standby was created as {0}, which the files of its tables contain: use that --object-store"
     )]
@@ -155,6 +158,7 @@ impl StandbyError {
                 | Self::Exchanged
                 | Self::NotEmpty
                 | Self::Unfit(_)
+                | Self::HarmfulRules(_)
                 | Self::OtherLocation(_)
                 | Self::OtherCluster { .. }
                 | Self::LostTail { .. }
