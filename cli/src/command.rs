@@ -237,21 +237,49 @@ mod tests {
         assert!(text.contains("--endpoint"), "{text}");
     }
 
-    /// The commands whose name or summary speaks of removing, but that have no dry run.
-    fn without_dry_run(command: &clap::Command, path: &str) -> Vec<String> {
+    /// The paths of the commands that `is_selected` accepts.
+    fn select(
+        command: &clap::Command,
+        path: &str,
+        is_selected: fn(&clap::Command, &str) -> bool,
+    ) -> Vec<String> {
+        if command.has_subcommands() {
+            let below =
+                |own: &clap::Command| select(own, format!("{path} {}", own.get_name()).trim(), is_selected);
+            return command.get_subcommands().flat_map(below).collect();
+        }
+        Vec::from_iter(is_selected(command, path).then(|| path.to_owned()))
+    }
+
+    fn speaks_of_removing(text: &str) -> bool {
         const WORDS: [&str; 11] = [
             "delet", "remov", "purg", "drop", "eras", "reset", "discard", "cancel", "abort", "skip", "forget",
         ];
-        if command.has_subcommands() {
-            let of = |own: &clap::Command| without_dry_run(own, format!("{path} {}", own.get_name()).trim());
-            return command.get_subcommands().flat_map(of).collect();
-        }
-        let text = format!("{path} {}", command.get_about().unwrap_or_default()).to_lowercase();
-        let has = |option| command.get_arguments().any(|argument| argument.get_long() == Some(option));
+        WORDS.iter().any(|word| text.to_lowercase().contains(word))
+    }
+
+    fn has_option(command: &clap::Command, option: &str) -> bool {
+        command.get_arguments().any(|argument| argument.get_long() == Some(option))
+    }
+
+    /// Whether the name or the summary of a command speaks of removing, but it has no dry run.
+    fn lacks_dry_run(command: &clap::Command, path: &str) -> bool {
+        let has = |option| has_option(command, option);
         let has_dry_run = has("dry-run") && has("yes") || has("execute");
-        Vec::from_iter(
-            (WORDS.iter().any(|word| text.contains(word)) && !has_dry_run).then(|| path.to_owned()),
-        )
+        speaks_of_removing(&format!("{path} {}", command.get_about().unwrap_or_default())) && !has_dry_run
+    }
+
+    #[test]
+    fn the_commands_that_remove_as_a_side_effect_are_known() {
+        let is_unnamed =
+            |command: &clap::Command, path: &str| has_option(command, "yes") && !speaks_of_removing(path);
+        // Removing stale rows is the purpose of `table repair`. The refusals of the others are tested in
+        // `cli/tests/cli/dry_runs.rs`, and with a mirror in `testing/mirrors/uncopied.py`.
+        assert_eq!(
+            select(&Arguments::command(), "", is_unnamed),
+            ["topic alter", "mirror promote", "table rebuild", "table repair", "cluster settings"],
+            "test that a script needs --yes for the new command"
+        );
     }
 
     #[test]
@@ -270,7 +298,7 @@ mod tests {
             "cluster remove",
         ];
         assert_eq!(
-            without_dry_run(&Arguments::command(), ""),
+            select(&Arguments::command(), "", lacks_dry_run),
             harmless,
             "add `Confirmation` to the new command"
         );

@@ -127,7 +127,7 @@ def declare_topic(carnax: CommandLine, name: str, topic: Topic, existing: Json, 
     if topic.partitions is not None and topic.partitions != (existing["partitions"] if existing else None):
         options.append(f"--partitions={topic.partitions}")
     if options or not existing:
-        carnax.text("topic", "alter" if existing else "create", name, *options)
+        carnax.text("topic", *(["alter", name, "--yes"] if existing else ["create", name]), *options)
 
 
 def confirm_removal(carnax: CommandLine, topic: str, options: list[str], confirm: Confirm) -> None:

@@ -128,6 +128,6 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
         here.call("PUT", QUEUE, {"topics": [TOPIC], "config": QUEUE_CONFIG | {"backoff.ms": 7}})
         new.carnax("mirror", "verify", "old")
 
-        new.carnax("mirror", "promote", "old", "--force")
+        new.carnax("mirror", "promote", "old", "--force", "--yes")
         here.call("POST", GROUP, commit(9))
         assert here.call("POST", SUBJECT, record("New", "int"))["id"] == last["id"] + 10_001

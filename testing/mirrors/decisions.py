@@ -52,7 +52,7 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
         new.carnax("mirror", "create", "old", "--topics", "a-*", "--groups", "a-*", "--acls")
         for topic in TOPICS:
             wait_for_copy(new, "old", topic)
-        new.carnax("mirror", "promote", "old", "--writers-stopped")
+        new.carnax("mirror", "promote", "old", "--writers-stopped", "--yes")
         expected = decisions(source.cluster)
         assert decisions(new) == expected and len(set(expected.values())) == 2
         assert not may(new, "eve", "read", "topic/salaries")

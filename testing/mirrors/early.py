@@ -67,7 +67,7 @@ def configuration(old: Server, new: Cluster) -> None:
     """An operator's `read.only` is copied, but not the fence of a promotion, and not Kafka's number for no limit."""
     old.call("PATCH", "/v1/topics/early-large", {"config": {"read.only": "true"}})
     wait_for("read.only", lambda: new.frontends[0].call("GET", "/v1/topics/early-large")["config"].get("read.only") == "true")
-    new.carnax("mirror", "promote", "old", "--writers-stopped")
+    new.carnax("mirror", "promote", "old", "--writers-stopped", "--yes")
     records = {"records": [{"value": "v"}]}
     assert [status_of(new.frontends[0], "POST", f"/v1/topics/early-{name}/records", records) for name in ["large", "read"]] == [403, 200]
     assert new.frontends[0].call("GET", "/v1/topics/early-read")["config"].get("max.compaction.lag.ms", "-1") == "-1"

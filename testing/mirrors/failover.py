@@ -125,7 +125,7 @@ def fail_over(east: Cluster, west: Cluster) -> Records:
     wait_for("report of the outage", lambda: any("failed to connect" in problem for problem in status(west, "east")["problems"]))
     assert west.leader().metric("carnax_metadata_mirror_lag_seconds") > 0
 
-    assert "may be lost" in west.carnax("mirror", "promote", "east", "--force")
+    assert "may be lost" in west.carnax("mirror", "promote", "east", "--force", "--yes")
     report, kept = topics(west, "east")["orders"], read(west, "orders")
     lost = load.records.keys() - kept.keys()
     assert len(lost) >= 300 and kept and kept.items() <= load.records.items()
@@ -185,7 +185,7 @@ def go_back(east: Cluster, west: Cluster, orders: int) -> None:
     assert_refused(east, "orders is not copied", "mirror", "promote", "west")
     east.carnax("topic", "delete", "orders")
     wait_for_copy(east, "west", "orders")
-    promoted = json.loads(east.carnax("mirror", "promote", "west", "--output", "json"))
+    promoted = json.loads(east.carnax("mirror", "promote", "west", "--output", "json", "--yes"))
     assert promoted["state"] == "promoted" and not any(topic["forced"] for topic in promoted["topics"])
     assert east.frontends[0].call("GET", "/v1/topics/quiet")["topic_id"] == quiet_id
 

@@ -105,7 +105,7 @@ def check_truncation(source: clusters.Source, cluster: Cluster) -> None:
 def check_skipped_offsets(cluster: Cluster) -> None:
     """A queue, a table and an erasure pass the offsets that a forced promotion has skipped."""
     frontend = cluster.frontends[0]
-    cluster.carnax("mirror", "promote", MIRROR, JOBS, "--force")
+    cluster.carnax("mirror", "promote", MIRROR, JOBS, "--force", "--yes")
     frontend.call("POST", f"/v1/topics/{JOBS}/partitions/0/records", {"records": [{"key": "k", "value": "new"}]})
     wait_for("job", lambda: "new" in [job["value"] for job in frontend.call("POST", "/v1/queues/jobs/receive", {"max": 10})["messages"]], 30)
     wait_for("export", lambda: frontend.call("GET", f"/v1/tables/{JOBS}")["backlog"] == 0)
@@ -136,7 +136,7 @@ def run(programs: pathlib.Path, source: clusters.Source, short: bool) -> None:
         if not short:
             check_given_up(source, cluster)
         load.write(30)
-        cluster.carnax("mirror", "promote", MIRROR, EVENTS, "--writers-stopped")
+        cluster.carnax("mirror", "promote", MIRROR, EVENTS, "--writers-stopped", "--yes")
         assert read(cluster, EVENTS) == load.records
         assert_fenced(source.application, EVENTS)
         if source.cluster is None:

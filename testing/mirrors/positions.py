@@ -42,7 +42,7 @@ def forced(old: Server, new: Cluster) -> None:
     old.call("DELETE", "/v1/topics/p-again")
     create(old, "p-again", 3)
     wait_for("stop", lambda: topics(new, "old")["p-again"]["partitions"][0]["stopped"])
-    lines = new.carnax("mirror", "promote", "old", "--force").splitlines()
+    lines = new.carnax("mirror", "promote", "old", "--force", "--yes").splitlines()
     assert topics(new, "old")["p-output"]["partitions"][0]["copied_end"] < 10 and position(here, "p-pipeline") == [0]
     assert [line.split()[1] for line in lines if line.startswith("p-again/0")] == ["0"], lines
 

@@ -162,10 +162,10 @@ class Move:
             time.sleep(1.5)
             self.disturb()
         if self.short or self.has_faults:
-            wait_for("promotion", lambda: clusters.attempt(self.new, "mirror", "promote", "old", "--writers-stopped")[0] == 0)
+            wait_for("promotion", lambda: clusters.attempt(self.new, "mirror", "promote", "old", "--writers-stopped", "--yes")[0] == 0)
         else:
             wait_for("end of direct writes", lambda: not topics(self.new, "old")[self.topic]["has_direct_writers"])
-            self.new.carnax("mirror", "promote", "old")
+            self.new.carnax("mirror", "promote", "old", "--yes")
         assert_fenced(login(self.source.settings, "application"), self.topic)
         self.disturb()
 

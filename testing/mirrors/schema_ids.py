@@ -81,5 +81,5 @@ def run(programs: pathlib.Path, _source: clusters.Source, _short: bool) -> None:
             new.carnax("mirror", "create", "old", "--topics", "*")
             wait_for("schema", lambda: "refund" in decoded(here, "refunds"))
             late_schema(source, old, new)
-            new.carnax("mirror", "promote", "old", "--writers-stopped")
+            new.carnax("mirror", "promote", "old", "--writers-stopped", "--yes")
             assert register(here, "people-value", "age") != register(old, "last-value", "last")

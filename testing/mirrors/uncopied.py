@@ -86,7 +86,11 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
         code, found = findings(new, "promote", "old", "--writers-stopped", "--dry-run")
         assert code == 1 and status(new, "old")["state"] == "following", found
         assert_named(found, ["error"], LOST)
-        code, found = findings(new, "promote", "old", "--writers-stopped")
+        code, output = clusters.attempt(new, "mirror", "promote", "old", "--writers-stopped")
+        assert code == 1 and "add --yes" in output and status(new, "old")["state"] == "following", output
+        code, output = clusters.attempt(new, "mirror", "promote", "old", "--force")
+        assert code == 1 and "add --yes" in output and status(new, "old")["state"] == "following", output
+        code, found = findings(new, "promote", "old", "--writers-stopped", "--yes")
         assert code == 0, found
         assert_named(found, ["warning"], LOST + NAMED)
         code, found = findings(new, "verify", "old")

@@ -94,7 +94,7 @@ def move(old: Cluster, new: Cluster, gateway: Gateway) -> None:
         here.call("POST", offsets, {"offsets": [{"topic": "events", "partition": 0, "offset": 6}]})
         new.carnax("mirror", "return", "hub", "billing")
         assert [one["offset"] for one in there.call("GET", offsets)["offsets"]] == [6]
-        wait_for("promotion", lambda: clusters.attempt(new, "mirror", "promote", "hub", "--writers-stopped")[0] == 0)
+        wait_for("promotion", lambda: clusters.attempt(new, "mirror", "promote", "hub", "--writers-stopped", "--yes")[0] == 0)
     assert min(offset for _, offset in Load(address(new), "events").write(3)) == 20
     assert gateway.called == EVENT_HUBS.keys(), gateway.called
 

@@ -35,7 +35,7 @@ def run(programs: pathlib.Path, seed: int, short: bool) -> None:
         west.start_worker("--mirror-sources", str(west.cluster.folder))
         west.cluster.carnax("mirror", "create", "old", "--topics", "*", "--groups", "*")
         wait_for("queues of the mirror", lambda: view.get(west.frontend, "/v1/queues/work") != 404)
-        west.cluster.carnax("mirror", "promote", "old")
+        west.cluster.carnax("mirror", "promote", "old", "--yes")
         found = differences.between(expected, view.take(west.frontend, west.bucket, workload.unlisted, must_be_complete=False))
         for start in LOST:
             lines = [line for line in found if line.startswith(start)]

@@ -188,11 +188,11 @@ def erasure(deployment: Deployment) -> str:
 
     deployment.frontends[0].call("DELETE", "/v1/topics/events/partitions/0/records?before=1")
     deployment.expect("events", people)
-    deployment.carnax("table", "rebuild", "events")
+    deployment.carnax("table", "rebuild", "events", "--yes")
     deployment.expect("events", people[1:])
 
     # The remaining row must come from the table's own file.
-    deployment.carnax("topic", "alter", "people", "--config=cleanup.policy=compact,delete")
+    deployment.carnax("topic", "alter", "people", "--config=cleanup.policy=compact,delete", "--yes")
     deployment.frontends[0].call("DELETE", "/v1/topics/people/partitions/0/records?before=3")
     moved = {"name": "bob", "city": "Bern"}
     deployment.append("people", [{"partition": 0, "key": "ada", "value": None}, {"partition": 0, "key": "bob", "value": moved}])

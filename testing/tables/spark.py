@@ -102,7 +102,7 @@ def changelog(deployment: Deployment, session: Any) -> None:
     for number in [1, 2, 2.5]:
         deployment.append("logged", [{"partition": 0, "timestamp": HOUR_MS, "value": {"number": number}}])
         deployment.load("logged")
-    deployment.carnax("topic", "alter", "logged", f"--config=table.retention.ms={HOUR_MS}")
+    deployment.carnax("topic", "alter", "logged", "--config=table.retention.ms=1", "--yes")
     wait_for("expiry of the rows", lambda: deployment.describe("logged")["rows"] == 0)
     changes = column(session, "SELECT concat(_change_type, ' ', _offset) FROM carnax.topics.logged.changes")
     assert sorted(changes) == [f"{change} {offset}" for change in ["DELETE", "INSERT"] for offset in range(3)], changes

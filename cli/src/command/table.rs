@@ -60,7 +60,7 @@ pub(crate) enum Table {
         status: bool,
     },
     /// Export the topic again, which erases the rows of all deleted and expired records; asks for confirmation on a
-    /// terminal
+    /// terminal, and otherwise needs --yes
     #[command(after_help = "Example: carnax table rebuild flights")]
     Rebuild {
         /// Name of the topic
@@ -137,7 +137,7 @@ impl Table {
                         message("warning: a rebuild deletes the rows of deleted and expired records for good")
                     }
                 }
-                if confirmation.is_needed() {
+                if confirmation.is_missing() {
                     confirmation.ask(&admin, &format!(
                         "replace all rows of table {topic}? Values whose schemas were deleted lose their columns"
                     )).await?;

@@ -21,7 +21,7 @@ fn a_dry_run_fails_with_the_message_of_its_command() {
         "queue purge missing",
         "queue reset missing --to latest",
         "table drop t",
-        "table rebuild paused",
+        "table rebuild paused --yes",
         "table skip-damaged paused",
         "table repair paused --begin",
         "schema delete missing",
@@ -48,5 +48,34 @@ fn a_script_is_told_what_it_removes_and_in_which_cluster() {
     let planned = server.succeed(&words("topic alter t --config retention.ms=7 --dry-run"), b"");
     let plan = format!("change topic t\n{cluster}  removes  records: at most 2\n");
     assert_eq!(planned, format!("would {plan}dry run: nothing was changed\n"));
-    assert_eq!(messages("topic alter t --config retention.ms=7"), format!("about to {plan}"));
+
+    let announced = messages("topic delete t");
+    assert!(announced.starts_with("about to ") && announced.contains(&cluster), "{announced}");
+    assert!(announced.contains("records: 2"), "{announced}");
+}
+
+#[test]
+fn a_script_needs_yes_for_a_removal_that_is_a_side_effect() {
+    let server = Server::start();
+    let run = |line: &str| server.succeed(&words(line), b"");
+    for (topic, mode) in [("t", "columns"), ("plain", "off"), ("deleted", "off")] {
+        run(&format!("topic create {topic} --config table.mode={mode}"));
+        server.succeed(&["produce", topic], b"{\"id\":1}\n{\"id\":2}\n");
+    }
+    run("topic delete deleted");
+    run("table rebuild t --yes");
+    server.trim("t", 0, 1);
+
+    for (command, loss) in [
+        ("table rebuild t", "up to 1 of 2 rows"),
+        ("topic alter plain --config cleanup.policy=compact", "records if keys repeat: 2"),
+        ("cluster settings topic.undelete.ms=0", "deleted topics: 1"),
+    ] {
+        let refusal = server.fail(&words(command), b"");
+        assert!(refusal.contains(loss) && refusal.contains("add --yes"), "{command}: {refusal}");
+
+        let plan = run(&format!("{command} --dry-run"));
+        assert!(plan.contains(loss), "{command} has changed nothing: {plan}");
+        run(&format!("{command} --yes"));
+    }
 }

@@ -124,7 +124,7 @@ fn of_two_publishers_the_paused_one_cannot_move_an_entry_back() {
 
     // More updates than Glue would archive.
     for _ in 0..3 {
-        publisher.carnax(&format!("table rebuild {topic}"));
+        publisher.carnax(&format!("table rebuild {topic} --yes"));
         assert!(publisher.publish(&[], 0).starts_with("updated entry"));
     }
     publisher.carnax(&format!("table drop {topic}"));

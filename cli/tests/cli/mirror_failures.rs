@@ -101,7 +101,7 @@ fn heavy_records_that_the_configuration_no_longer_accepts_are_copied() {
     );
     source.succeed(&["produce", "t", "--input", "json"], records.as_bytes());
     for entry in ["cleanup.policy=compact", "max.message.bytes=1024", "message.timestamp.after.max.ms=1000"] {
-        source.succeed(&["topic", "alter", "t", "--config", entry], b"");
+        source.succeed(&["topic", "alter", "t", "--config", entry, "--yes"], b"");
     }
     source.succeed(&mirror(&destination, &["t"]), b"");
     assert_eq!(destination.records("t"), source.records("t"));

@@ -13,7 +13,7 @@ fn a_table_is_enabled_described_rebuilt_and_dropped() {
     server.succeed(&["produce", "a.b"], b"{\"id\":1,\"\\u001b[2J\":2}\n{\"id\":2}\nno JSON\n");
     let note = text(&server.run(&["topic", "alter", "a.b", "--config", "table.mode=columns"], b"").stderr);
     assert!(note.contains("outlive deleted") && note.contains("carnax table rebuild a.b"), "{note}");
-    assert_eq!(run("table rebuild a.b"), "rebuilt table a.b: 3 rows\n");
+    assert_eq!(run("table rebuild a.b --yes"), "rebuilt table a.b: 3 rows\n");
     let list = run("table list");
     assert!(list.starts_with("topic  mode     backlog  last event\na.b    columns  0  "), "{list}");
     assert!(list.ends_with(" ago\n"), "{list}");
@@ -36,7 +36,7 @@ fn a_table_is_enabled_described_rebuilt_and_dropped() {
     assert!(run("table rewrite a.b --status").starts_with("no rewrite is running"));
     let loss = run("table rebuild a.b --dry-run");
     assert!(loss.contains("up to 1 of 3 rows for good"), "{loss}");
-    let rebuilt = server.run(&["table", "rebuild", "a.b"], b"");
+    let rebuilt = server.run(&["table", "rebuild", "a.b", "--yes"], b"");
     assert_eq!(text(&rebuilt.stderr), format!("warning: {loss}"));
     assert_eq!(text(&rebuilt.stdout), "rebuilt table a.b: 2 rows\n");
     assert_eq!(run("table rebuild a.b --dry-run"), "the topic has the records of all 2 rows\n");

@@ -27,7 +27,7 @@ pub(crate) fn start() -> (Cluster, Frontend) {
 #[test]
 fn retention_removes_old_records_and_key_compaction_replaced_ones() {
     let (_cluster, frontend) = start();
-    frontend.carnax("topic alter t --config retention.ms=1000");
+    frontend.carnax("topic alter t --config retention.ms=1000 --yes");
     frontend.carnax("topic create prices --partitions 1 --config cleanup.policy=compact --config max.compaction.lag.ms=1000");
     frontend.append("t", "old");
     for (key, value) in [("hat", "1"), ("coat", "2"), ("hat", "3")] {

@@ -95,7 +95,7 @@ def create_holes(stage: Stage, cluster: Cluster) -> Topic:
     producer.finish()
 
     cluster.carnax("cluster", "settings", "compact.interval.ms=1000")
-    cluster.carnax("topic", "alter", topic.name, *(f"--config={name}={value}" for name, value in COMPACTED.items()))
+    cluster.carnax("topic", "alter", topic.name, *(f"--config={name}={value}" for name, value in COMPACTED.items()), "--yes")
     wait_for("compaction", lambda: is_compacted(topic), pause_seconds=2)
     # The records must not change while they are compared.
     cluster.carnax("topic", "alter", topic.name, "--config=cleanup.policy=delete")

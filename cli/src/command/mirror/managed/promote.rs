@@ -43,7 +43,7 @@ pub(crate) struct Promote {
 impl Promote {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let Self { name, topics, force, writers_stopped, offset_margin, confirmation } = self;
-        if force && confirmation.is_needed() {
+        if force && confirmation.is_missing() {
             let Mirror { lag_seconds, lag_offsets, .. } = admin.describe_mirror(&name).await?;
             confirmation.ask(admin, &format!(
                 "Mirror {name} is {lag_seconds} s and at least {lag_offsets} offsets behind. Give up the records that are not copied?"
@@ -62,18 +62,12 @@ impl Promote {
             ensure!(inspect::passes(&mirror.findings), "the promotion would lose what the errors name");
             return Ok(());
         }
-        // The promotion repeats a refusal of its dry run.
-        if !force
-            && confirmation.is_needed()
-            && let Ok(mirror) = admin.promote_mirror(&name, &preview).await
-            && !inspect::passes(&mirror.findings)
-        {
-            confirmation
-                .ask(
-                    admin,
-                    &format!("{}Promote, and lose what the errors name?", inspect::list(&mirror.findings)),
-                )
-                .await?;
+        if !force && confirmation.is_missing() {
+            let findings = admin.promote_mirror(&name, &preview).await?.findings;
+            if !inspect::passes(&findings) {
+                let question = format!("{}Promote, and lose what the errors name?", inspect::list(&findings));
+                confirmation.ask(admin, &question).await?;
+            }
         }
         let started = Instant::now();
         let mut mirror = admin.promote_mirror(&name, &promotion).await?;
