@@ -12,6 +12,9 @@ x-image: &image
   image: carnax:local
   pull_policy: never
 
+# Before 4.49, it does not sync the names of objects.
+x-seaweedfs: &seaweedfs docker.io/chrislusf/seaweedfs:4.60
+
 x-health: &health { interval: 2s, timeout: 5s, retries: 5, start_period: 3m }
 
 x-object-store: &object-store
@@ -75,16 +78,31 @@ x-frontend-environment: &frontend-environment
 services:
   s3:
     # Any S3 server that supports conditional writes is suitable.
-    image: docker.io/chrislusf/seaweedfs:4.18
+    image: *seaweedfs
     # The script of the image would preallocate gigabytes.
     entrypoint: [weed]
     command: >-
       server -dir=/data -ip=s3 -ip.bind=0.0.0.0 -volume.max=100 -master.volumeSizeLimitMB=1024
-      -filer -s3 -s3.port=8333 -s3.config=/etc/seaweedfs/s3.json
+      -master.telemetry=false -filer -s3 -s3.port=8333 -s3.config=/etc/seaweedfs/s3.json
     restart: unless-stopped
     stop_grace_period: 30s
     ports: ["127.0.0.1:8333:8333"]
     volumes: ["s3:/data", "./docker/s3.json:/etc/seaweedfs/s3.json:ro,z"]
+
+  # Makes the S3 server sync each write before it responds. It has no option for this, only a stored rule.
+  s3-fsync:
+    image: *seaweedfs
+    entrypoint: ["/bin/sh", "-c"]
+    command:
+      - |
+        configure() { echo "fs.configure $$*" | timeout 10 weed shell -master=s3:9333 -filer=s3:8888; }
+        for try in $$(seq 60); do
+          configure -locationPrefix=/buckets/ -fsync -apply >/dev/null
+          if configure | grep '"fsync": *true'; then exit 0; fi
+          sleep 1
+        done
+        exit 1
+    depends_on: [s3]
 
   # Waits until the S3 server accepts requests, and creates the bucket unless it exists.
   bucket:
@@ -103,7 +121,7 @@ services:
           sleep 1
         done
         exit 1
-    depends_on: [s3]
+    depends_on: { s3-fsync: { condition: service_completed_successfully } }
 
   node-1:
     <<: *metadata-node

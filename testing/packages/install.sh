@@ -23,6 +23,6 @@ for release in 12:bookworm 13:trixie; do
   mv "$root.partial" "$root"
 done
 
-version=$(sed -n 's|.*/seaweedfs:||p' infra/compose.yaml)
-micromamba create --quiet --yes --prefix "$folder/conda" --override-channels --channel conda-forge "seaweedfs=$version"
+# The latest version in conda-forge replaces the newer one of the Compose file.
+micromamba create --quiet --yes --prefix "$folder/conda" --override-channels --channel conda-forge seaweedfs=4.18
 python3 -m pip download --quiet --disable-pip-version-check --dest "$folder/wheels" 'httpx<1' sniffio pytest==9.2.0 uv==0.13.15
