@@ -75,7 +75,7 @@ pub(super) async fn expect(browser: &Browser, selector: &str, texts: &str) -> Re
 pub(super) async fn click(browser: &Browser, selector: &str) -> Result<()> {
     let script = format!(
         "const it = document.querySelector({}); \
-         if (!it || it.closest('[aria-busy], button:disabled')) return false; \
+         if (!it || it.closest('[hidden], [aria-busy], button:disabled')) return false; \
          it.click(); \
          return true",
         json!(selector)
