@@ -11,6 +11,7 @@ mod frontend {
     mod bootstrapped_store;
     pub mod fake_metadata;
     pub mod network;
+    mod removals;
     pub mod support;
 
     mod access;

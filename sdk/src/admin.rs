@@ -103,13 +103,7 @@ impl Client {
 impl Admin {
     /// `repeat_unknown` requires an idempotent request.
     async fn send(&self, request: &ApiRequest, repeat_unknown: bool) -> Result<ApiResponse, RequestError> {
-        let response = self.client.execute(request, self.client.operation(repeat_unknown)).await?;
-        if response.headers.contains_key(carnax_core::http::header::BACKUP) {
-            tracing::warn!(
-                "the change has taken effect, but is not in the backup yet: repeat it if the cluster is restored"
-            );
-        }
-        Ok(response)
+        self.client.execute(request, self.client.operation(repeat_unknown)).await
     }
 }
 

@@ -78,7 +78,13 @@ impl Client {
         request: &ApiRequest,
         operation: Operation,
     ) -> Result<ApiResponse, RequestError> {
-        self.shared.transport.execute(request, operation).await
+        let response = self.shared.transport.execute(request, operation).await?;
+        if response.headers.contains_key(carnax_core::http::header::BACKUP) {
+            tracing::warn!(
+                "the change has taken effect, but is not in the backup yet: repeat it if the cluster is restored"
+            );
+        }
+        Ok(response)
     }
 
     pub(crate) fn transport(&self) -> &Transport {

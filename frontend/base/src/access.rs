@@ -59,7 +59,6 @@ use rights::RightsCache;
 use token_cache::{CachedToken, TokenCache};
 
 pub use caller::Caller;
-pub use changes::BackupState;
 pub use claimed::take_claimed;
 pub use credentials::SignedRead;
 pub use evidence::Evidence;

@@ -9,6 +9,7 @@
 //! This module never decides what an error means for an append; `append::commit` does.
 
 mod acls;
+mod backup;
 mod commit;
 mod failure;
 pub mod feed;
@@ -34,6 +35,7 @@ use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
+pub use self::backup::BackupState;
 pub use self::failure::{CommandError, is_at_limit, is_node_error, no_quorum};
 use self::failure::{describe_refusal, is_final, not_done_in_time};
 pub use self::floor::floor_refusal;

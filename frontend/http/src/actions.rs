@@ -1,9 +1,9 @@
-//! Records the change that a request attempts, and its outcome, in the audit log.
+//! Records the change that a request attempts, and its outcome, in the audit log. A removal then waits for the backup.
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, RawPathParams, Request};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::audit::{Change, Origin, Outcome, cut};
@@ -12,6 +12,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, USER_AGENT};
 use serde_json::{Map, Value};
 
 use super::{confluent, iceberg, parameters};
+use crate::backup::backup_header;
 use crate::body::{discard_body, read_document_bytes};
 
 /// The change that a route makes.
@@ -20,6 +21,8 @@ pub(super) struct Action {
     pub(super) name: &'static str,
     /// The fields of the body or query that are recorded.
     pub(super) fields: &'static [&'static str],
+    /// Whether it removes data. An action with the field `discard_dead` does if that is set.
+    pub(super) is_removal: bool,
 }
 
 impl Action {
@@ -31,7 +34,7 @@ impl Action {
         request: Request,
         next: Next,
     ) -> Result<Response, Problem> {
-        let Self { name: action, fields } = self;
+        let Self { name: action, fields, is_removal } = self;
         let (mut parts, mut body) = request.into_parts();
         let path = RawPathParams::from_request_parts(&mut parts, &()).await.ok();
         let path: Vec<(&str, &str)> = path.iter().flatten().collect();
@@ -57,9 +60,13 @@ impl Action {
             Some((kind, name)) => format!("{kind}/{name}"),
             None => "cluster".to_owned(),
         };
-        let attempt = match values.remove("dry_run") {
-            Some(Value::Bool(true)) => Default::default(),
-            _ => services.attempt(caller, Change::new(action, resource).with(values)).await?,
+        let is_dry_run = values.remove("dry_run") == Some(Value::Bool(true));
+        let removes = is_removal || values.get("discard_dead") == Some(&Value::Bool(true));
+
+        let attempt = if is_dry_run {
+            Default::default()
+        } else {
+            services.attempt(caller, Change::new(action, resource).with(values)).await?
         };
         drop(memory);
         let response = next.run(request).await;
@@ -68,6 +75,10 @@ impl Action {
                 attempt.end(Outcome::Failure, Some(response.status().to_string()))
             }
             problem => attempt.finish(problem),
+        }
+
+        if removes && !is_dry_run && response.status().is_success() {
+            return Ok((backup_header(services.client.wait_for_backup().await), response).into_response());
         }
         Ok(response)
     }

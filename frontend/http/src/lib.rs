@@ -6,7 +6,8 @@
 mod actions;
 mod api;
 mod append_timing;
-pub mod body;
+pub mod backup;
+mod body;
 mod body_buffer;
 mod confluent;
 mod content_coding;

@@ -5,7 +5,7 @@
 //!
 //! | attribute | meaning | default |
 //! |---|---|---|
-//! | `audit` | what the [audit log](row::Audit) records | required, except for `get` |
+//! | `audit` | what the [audit log](row::Audit) records, and whether the change is a removal | required, except for `get` |
 //! | `dry_run` | `true` for a route that destroys data, whose handler has a [plan](crate::plan) | none |
 //! | `role` | the role that serves the route, or `None` for every frontend | `serve` |
 
@@ -29,7 +29,7 @@ use utoipa::OpenApi;
 use self::permission::Permission::{
     Checked, Cluster, Group, Public, ReadUrl, SomeTopic, Subject, Topic, Transaction,
 };
-use self::row::Audit::{Action, InHandler, NoChange};
+use self::row::Audit::{Action, InHandler, NoChange, Removal};
 use self::row::{Row, audit, described_table, handler, table};
 use crate::api::ApiState;
 use crate::handlers::{
@@ -50,12 +50,12 @@ described_table! { DESCRIBED, DescribedHandlers:
     patch "/v1/topics/{topic}" Checked => topics::alter,
         audit: Action("topic.alter", &["partitions", "config"]), dry_run: true;
     delete "/v1/topics/{topic}" Topic(Delete) => topics::delete,
-        audit: Action("topic.delete", &[]), dry_run: true;
+        audit: Removal("topic.delete", &[]), dry_run: true;
     get "/v1/deleted-topics" Checked => topics::deleted::list;
     post "/v1/deleted-topics/{topic}/{id}/undelete" Topic(Delete) => topics::deleted::undelete,
         audit: Action("topic.undelete", &["name"]);
     delete "/v1/deleted-topics/{topic}/{id}" Topic(Delete) => topics::deleted::purge,
-        audit: Action("topic.purge", &[]), dry_run: true;
+        audit: Removal("topic.purge", &[]), dry_run: true;
     post "/v1/topics/{topic}/records" Topic(Write) => append::to_topic, audit: NoChange;
     get "/v1/topics/{topic}/records" ReadUrl => topic_records::follow_topic;
     get "/v1/topics/{topic}/key" ReadUrl => topic_records::fetch_key;
@@ -63,9 +63,9 @@ described_table! { DESCRIBED, DescribedHandlers:
         audit: NoChange;
     get "/v1/topics/{topic}/partitions/{partition}/records" Topic(Read) => fetch::records;
     delete "/v1/topics/{topic}/partitions/{partition}/records" Topic(Delete) => topics::trim,
-        audit: Action("topic.trim", &["before"]), dry_run: true;
+        audit: Removal("topic.trim", &["before"]), dry_run: true;
     post "/v1/topics/{topic}/erasures" Topic(Delete) => topics::erasures::start,
-        audit: Action("topic.erase", &["dry_run"]);
+        audit: Removal("topic.erase", &["dry_run"]);
     get "/v1/topics/{topic}/erasures" Topic(Describe) => topics::erasures::list;
     get "/v1/topics/{topic}/erasures/{erasure}" Topic(Describe) => topics::erasures::describe;
     post "/v1/append" Checked => atomic::append, audit: NoChange;
@@ -87,7 +87,7 @@ described_table! { DESCRIBED, DescribedHandlers:
     get "/v1/groups" Checked => groups::list;
     get "/v1/groups/{group}" Group(Describe) => groups::describe;
     delete "/v1/groups/{group}" Group(Delete) => groups::delete,
-        audit: Action("group.delete", &[]), dry_run: true;
+        audit: Removal("group.delete", &[]), dry_run: true;
     post "/v1/groups/{group}/members" Group(Read) => groups::join, audit: NoChange;
     delete "/v1/groups/{group}/members/{member}" Group(Read) => groups::leave, audit: NoChange;
     post "/v1/groups/{group}/members/{member}/heartbeat" Group(Read) => groups::heartbeat, audit: NoChange;
@@ -108,7 +108,7 @@ described_table! { DESCRIBED, DescribedHandlers:
         audit: Action("queue.alter", &["config", "discard_dead"]);
     get "/v1/queues/{queue}" Group(Describe) => queues::describe;
     delete "/v1/queues/{queue}" Group(Delete) => queues::delete,
-        audit: Action("queue.delete", &[]), dry_run: true;
+        audit: Removal("queue.delete", &[]), dry_run: true;
     post "/v1/queues/{queue}/receive" Group(Read) => queues::receive::receive, audit: NoChange;
     post "/v1/queues/{queue}/settle" Group(Read) => queues::settle::settle, audit: NoChange;
     post "/v1/queues/{queue}/pause" Group(AlterConfigs) => queues::pause,
@@ -118,17 +118,17 @@ described_table! { DESCRIBED, DescribedHandlers:
     get "/v1/queues/{queue}/messages" Group(Describe) => queues::messages::list;
     get "/v1/queues/{queue}/messages/{id}" Group(Describe) => queues::messages::get;
     post "/v1/queues/{queue}/cancel" Group(Read) => queues::single::cancel,
-        audit: Action("queue.cancel", &["ids"]);
+        audit: Removal("queue.cancel", &["ids"]);
     post "/v1/queues/{queue}/reschedule" Group(Read) => queues::single::reschedule,
         audit: Action("queue.reschedule", &["ids", "deliver_at"]);
     post "/v1/queues/{queue}/discard" Group(Read) => queues::single::discard,
-        audit: Action("queue.discard", &["ids"]);
+        audit: Removal("queue.discard", &["ids"]);
     post "/v1/queues/{queue}/declare" Checked => queues::declare,
         audit: Action("queue.declare", &["topics", "start", "config"]);
     post "/v1/queues/{queue}/purge" Group(Delete) => queues::purge,
-        audit: Action("queue.purge", &["dry_run"]), dry_run: true;
+        audit: Removal("queue.purge", &["dry_run"]), dry_run: true;
     post "/v1/queues/{queue}/reset" Group(Delete) => queues::reset,
-        audit: Action("queue.reset", &["to"]), dry_run: true;
+        audit: Removal("queue.reset", &["to"]), dry_run: true;
     post "/v1/queues/{queue}/redrive" Group(Read) => queues::redrive::redrive,
         audit: Action("queue.redrive", &["all", "messages", "ids"]);
 
@@ -138,12 +138,12 @@ described_table! { DESCRIBED, DescribedHandlers:
     get "/v1/tables/{topic}/version" Topic(Read) => tables::versions::describe;
     get "/v1/table-versions" Checked => tables::versions::list;
     delete "/v1/tables/{topic}" Topic(Delete) => tables::drop,
-        audit: Action("table.drop", &[]), dry_run: true;
+        audit: Removal("table.drop", &[]), dry_run: true;
     post "/v1/tables/{topic}/rebuild" Topic(Delete) => tables::rebuild,
-        audit: Action("table.rebuild", &[]), dry_run: true;
+        audit: Removal("table.rebuild", &[]), dry_run: true;
     get "/v1/tables/{topic}/rebuild" Topic(Describe) => tables::preview_rebuild;
     post "/v1/tables/{topic}/repair" Topic(Delete) => tables::repair::repair,
-        audit: Action("table.repair", &["step", "allow_empty", "max_removed"]), dry_run: true;
+        audit: Removal("table.repair", &["step", "allow_empty", "max_removed"]), dry_run: true;
     post "/v1/tables/{topic}/rewrite" Topic(Alter) => tables::rewrite::start,
         audit: Action("table.rewrite", &[]);
     get "/v1/tables/{topic}/rewrite" Topic(Describe) => tables::rewrite::describe;
@@ -155,7 +155,7 @@ described_table! { DESCRIBED, DescribedHandlers:
         audit: Action("mirror.put", &["topics", "exclude", "groups", "forward", "acls"]);
     get "/v1/mirrors/{mirror}" Cluster(Describe) => mirrors::describe;
     delete "/v1/mirrors/{mirror}" Cluster(Admin) => mirrors::delete,
-        audit: Action("mirror.delete", &[]), dry_run: true;
+        audit: Removal("mirror.delete", &[]), dry_run: true;
     post "/v1/mirrors/{mirror}/pause" Cluster(Admin) => mirrors::pause,
         audit: Action("mirror.pause", &[]);
     post "/v1/mirrors/{mirror}/resume" Cluster(Admin) => mirrors::resume,
@@ -241,13 +241,13 @@ table! { UNDESCRIBED:
     get "/registry/subjects" Checked => registry::read::subjects;
     post "/registry/subjects/{subject}" Subject(Describe) => registry::register::look_up, audit: NoChange;
     delete "/registry/subjects/{subject}" Subject(Delete) => registry::delete::subject,
-        audit: Action("schema.delete", &["permanent"]), dry_run: true;
+        audit: Removal("schema.delete", &["permanent"]), dry_run: true;
     get "/registry/subjects/{subject}/versions" Subject(Describe) => registry::read::versions;
     post "/registry/subjects/{subject}/versions" Subject(Write) => registry::register::register,
         audit: InHandler;
     get "/registry/subjects/{subject}/versions/{version}" Subject(Describe) => registry::read::version;
     delete "/registry/subjects/{subject}/versions/{version}" Subject(Delete) => registry::delete::version,
-        audit: Action("schema.delete", &["permanent"]), dry_run: true;
+        audit: Removal("schema.delete", &["permanent"]), dry_run: true;
     get "/registry/subjects/{subject}/versions/{version}/schema" Subject(Describe) => registry::read::text_of_version;
     get "/registry/subjects/{subject}/versions/{version}/referencedby" Subject(Describe) => registry::read::referrers;
     post "/registry/compatibility/subjects/{subject}/versions" Subject(Describe) => registry::register::check,

@@ -316,7 +316,10 @@ impl Restored {
             None if self.damaged.is_empty() => "those that were reported as not in the backup".to_owned(),
             None => "all after the last readable entry".to_owned(),
         };
-        writeln!(f, "  access       repeat revocations and other changes of access: {lost}")
+        writeln!(
+            f,
+            "  access       repeat revocations, other changes of access, and removals of data: {lost}"
+        )
     }
 
     fn write_tail(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,30 +6,17 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::{Problem, Reason};
-use carnax_rpc::backup::RequestBackup;
 use carnax_rpc::{CreateToken, FindToken, TokenDescription};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::caller::Caller;
 use super::token_cache::CACHE_TTL;
 use super::{Access, unauthenticated};
 use crate::iam::{self, IamPolicy};
-use crate::metadata_client::CommandError;
+use crate::metadata_client::{BackupState, CommandError};
 
 /// How long other frontends may still assume that the cluster has no token. The margin covers the drift of their clocks.
 const CLOSING_TIME: Duration = CACHE_TTL.saturating_add(Duration::from_millis(100));
-/// How long a change waits for the backup.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(4);
-const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Whether a restore would keep a change of access.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BackupState {
-    /// The backup has the change, or the cluster has no backup.
-    Complete,
-    /// The change has taken effect, but is not known to be in the backup.
-    Pending,
-}
 
 impl Access {
     /// Creates a token. After the first one, it returns only when no frontend admits anonymous callers.
@@ -56,7 +43,7 @@ impl Access {
             return Ok((created, BackupState::Complete));
         }
 
-        let (backup, ()) = tokio::join!(self.wait_for_backup(), sleep(CLOSING_TIME));
+        let (backup, ()) = tokio::join!(self.client.wait_for_backup(), sleep(CLOSING_TIME));
         Ok((created, backup))
     }
 
@@ -83,29 +70,6 @@ impl Access {
             "IAM callers may do everything on this frontend, so it would not enforce the restriction: first set \
              CARNAX_ACCESS=iam (in Terraform, `access`)",
         ))
-    }
-
-    /// Waits until the backup has all acknowledged changes, or for a few seconds.
-    pub async fn wait_for_backup(&self) -> BackupState {
-        let cause = match timeout(BACKUP_TIMEOUT, Box::pin(self.complete_backup())).await {
-            Ok(Ok(())) => return BackupState::Complete,
-            Ok(Err(problem)) => problem.detail,
-            Err(_) => "timeout".to_owned(),
-        };
-        tracing::warn!(%cause, "change of access is not in the backup yet");
-        BackupState::Pending
-    }
-
-    async fn complete_backup(&self) -> Result<(), Problem> {
-        let request = || self.client.idempotent_command(RequestBackup {});
-
-        let mut progress = request().await.map_err(CommandError::into_problem)?;
-        let needed = progress.requested;
-        while progress.archived < needed {
-            sleep(BACKUP_POLL_INTERVAL).await;
-            progress = request().await.map_err(CommandError::into_problem)?;
-        }
-        Ok(())
     }
 
     /// Whether a caller was admitted only because the cluster had no token.

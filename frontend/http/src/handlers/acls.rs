@@ -17,7 +17,7 @@ use http::{HeaderMap, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::tokens::backup::{BackupHeader, backup_header};
+use crate::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;

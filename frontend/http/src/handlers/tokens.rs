@@ -1,6 +1,5 @@
 //! `/v1/tokens`: access tokens.
 
-pub(crate) mod backup;
 pub(crate) mod disabled;
 pub(crate) mod users;
 
@@ -30,7 +29,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use serde::Deserialize;
 
-use self::backup::{BackupHeader, backup_header};
+use crate::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -126,7 +125,7 @@ pub(crate) async fn alter(
     let AlterTokenRequest { description, grants, quotas, .. } = request;
     let command = AlterToken { id, description, grants, valid, quotas };
     let altered = services.client.idempotent_command(command).await?;
-    Ok((backup_header(services.access.wait_for_backup().await), Json(altered)))
+    Ok((backup_header(services.client.wait_for_backup().await), Json(altered)))
 }
 
 /// Revokes an access token.
@@ -146,7 +145,7 @@ pub(crate) async fn revoke(
     let id = token_id(&token)?;
     let revoked = services.client.command(RevokeToken { id }).await?;
     Ok((
-        backup_header(services.access.wait_for_backup().await),
+        backup_header(services.client.wait_for_backup().await),
         Json(RevokedTokenResponse { id: revoked.id }),
     ))
 }

@@ -44,6 +44,8 @@ pub(super) enum Audit {
     /// The name of the action, and the fields of the body or query that are recorded. No field may contain a secret or a part
     /// of a record. Dry runs are not recorded. A route without fields gets no body.
     Action(&'static str, &'static [&'static str]),
+    /// An action that removes data. Its response waits for the backup, so that a restore does not bring the data back.
+    Removal(&'static str, &'static [&'static str]),
     /// The handler calls `Services::change`, because only it knows the resource, or whether anything changes.
     InHandler,
     /// A read, a query with a body, or the traffic of applications.
@@ -58,7 +60,8 @@ impl Row {
     pub(super) fn add_to(&self, mut router: Router<ApiState>, services: &Arc<Services>) -> Router<ApiState> {
         let Route { method, path, permission } = self.route;
         let action = match self.audit {
-            Audit::Action(name, fields) => Some(Action { name, fields }),
+            Audit::Action(name, fields) => Some(Action { name, fields, is_removal: false }),
+            Audit::Removal(name, fields) => Some(Action { name, fields, is_removal: true }),
             Audit::InHandler | Audit::NoChange => None,
         };
         // An operator's change can have much to do.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
-use carnax_core::problem::{Problem, Reason};
+use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::audit::Change;
 use carnax_frontend_base::metadata_client::CommandError;
@@ -16,7 +16,9 @@ use carnax_kafka::message::partitions::{
 };
 use carnax_kafka::message::replicas::{Replicas, WithReplicas};
 use carnax_rpc::acl::Operation;
-use carnax_rpc::{AlterTopic, DescribeTopic, TopicConfig, TopicDescription, TopicRef, TrimPartition};
+use carnax_rpc::{
+    AlterTopic, CheckCommand, DescribeTopic, TopicConfig, TopicDescription, TopicRef, TrimPartition,
+};
 use serde_json::json;
 
 use super::repeated::{self, NamedPartitions};
@@ -83,15 +85,13 @@ async fn add_partitions(
         }
         replicas::check(&assigned)?;
     }
-    if validate_only {
-        if TopicConfig::from_known_entries(&topic.config).enforces_key_placement {
-            let problem = Problem::because(Reason::PlacementEnforced);
-            return Err(refused(problem.with(|facts| facts.topic = Some(name.to_owned())).described()));
-        }
-        return Ok(());
-    }
+
     let topic = TopicRef { name: topic.name, id: Some(topic.topic_id) };
     let command = AlterTopic { topic, partitions: Some(partitions), config: BTreeMap::new() };
+    if validate_only {
+        return server.services.client.query(CheckCommand::from(command)).await.map(drop).map_err(refused);
+    }
+
     let change =
         Change::new("topic.alter", format_args!("topic/{name}")).with(json!({"partitions": partitions}));
     let altered = server
@@ -150,6 +150,9 @@ pub(crate) async fn delete_records(
         }
         error::conclude(attempt.unwrap_or_default(), results.iter().map(|result| result.error));
         topics.push((name, results));
+    }
+    if topics.iter().flat_map(|(_, results)| results).any(|result| result.error == KafkaError::None) {
+        server.services.client.wait_for_backup().await;
     }
     DeleteRecordsResponse { topics }
 }

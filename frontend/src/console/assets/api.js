@@ -45,7 +45,7 @@ export function onUnauthorized(listener) {
   unauthorized = listener;
 }
 
-/** Sets what happens when a change of access has taken effect, but is not in the backup yet. */
+/** Sets what happens when a change of access or a removal has taken effect, but is not in the backup yet. */
 export function onBackupPending(listener) {
   backupPending = listener;
 }

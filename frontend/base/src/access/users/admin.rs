@@ -11,10 +11,10 @@ use carnax_rpc::acl::{
 use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserChange, UserRefusal};
 use futures::future::BoxFuture;
 
+use crate::access::Access;
 use crate::access::caller::Caller;
-use crate::access::{Access, BackupState};
 use crate::iam;
-use crate::metadata_client::CommandError;
+use crate::metadata_client::{BackupState, CommandError};
 
 /// What applies to a principal now.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Access {
 
             let changed = self.client.idempotent_command(command).await.map_err(refusal)?;
             self.rights.note_change(changed.revision);
-            Ok(self.wait_for_backup().await)
+            Ok(self.client.wait_for_backup().await)
         })
     }
 
@@ -76,7 +76,7 @@ impl Access {
 
             let altered = self.client.command(command).await.map_err(refusal)?;
             self.rights.note_change(altered.revision);
-            Ok(ChangedUsers { refusals: altered.refusals, backup: self.wait_for_backup().await })
+            Ok(ChangedUsers { refusals: altered.refusals, backup: self.client.wait_for_backup().await })
         })
     }
 
@@ -102,7 +102,7 @@ impl Access {
             SetDisabled { principal: principal.to_owned(), reason, caller: names.cloned().collect() };
         let changed = self.client.idempotent_command(command).await.map_err(refusal)?;
         self.rights.note_change(changed.revision);
-        Ok(self.wait_for_backup().await)
+        Ok(self.client.wait_for_backup().await)
     }
 
     /// # Errors

@@ -18,7 +18,7 @@ use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::backup::{BackupHeader, backup_header};
+use crate::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;

@@ -13,6 +13,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::cpu_bound::compute;
+use carnax_frontend_base::metadata_client::BackupState;
 use carnax_frontend_base::metadata_client::schemas::key_digest::Salt;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
@@ -26,14 +27,14 @@ use serde::{Deserialize, Serialize};
 
 use self::digests::Keys;
 use super::{PathTopic, topic_ref};
+use crate::backup::{BackupHeader, backup_header};
 use crate::body::read_document;
 use crate::parameters::invalid;
 use crate::problem::Failure;
 
 /// Copies that the cluster cannot know or change.
-const NEVER_REACHED: [&str; 5] = [
-    "other topics, such as former dead-letter topics",
-    "error texts of workers in the metadata log and its backup",
+const NEVER_REACHED: [&str; 4] = [
+    "other topics, such as those to which jobs were redriven",
     "mirrors, and what consumers have stored",
     "versions and replicas of the bucket",
     "disks of stopped or removed metadata nodes",
@@ -156,7 +157,9 @@ pub(crate) async fn start(
             format!("erasure {} started, state unknown: {problem}", id.number),
         )
     };
-    Ok((StatusCode::ACCEPTED, Json(find(&services, &caller, topic, id.number).await.map_err(unknown)?)))
+    // The route itself reports the state of the backup.
+    let (erasure, _) = find(&services, &caller, topic, id.number).await.map_err(unknown)?;
+    Ok((StatusCode::ACCEPTED, Json(erasure)))
 }
 
 /// Lists the erasures of a topic.
@@ -169,9 +172,10 @@ pub(crate) async fn list(
     State(services): State<Arc<Services>>,
     PathTopic(topic): PathTopic,
     caller: Caller,
-) -> Result<Json<ErasuresResponse>, Failure> {
+) -> Result<(BackupHeader, Json<ErasuresResponse>), Failure> {
     let request = ListErasures { topic, number: None };
-    Ok(Json(ErasuresResponse { erasures: query(&services, &caller, request).await? }))
+    let (erasures, backup) = query(&services, &caller, request).await?;
+    Ok((backup_header(backup), Json(ErasuresResponse { erasures })))
 }
 
 /// Shows the progress of an erasure.
@@ -185,9 +189,10 @@ pub(crate) async fn describe(
     Path((topic, erasure)): Path<(String, String)>,
     caller: Caller,
     headers: HeaderMap,
-) -> Result<Json<ErasureResponse>, Failure> {
+) -> Result<(BackupHeader, Json<ErasureResponse>), Failure> {
     let number = erasure.parse().map_err(|_| invalid("invalid id of an erasure: expected a number"))?;
-    Ok(Json(find(&services, &caller, topic_ref(&topic, &headers)?, number).await?))
+    let (erasure, backup) = find(&services, &caller, topic_ref(&topic, &headers)?, number).await?;
+    Ok((backup_header(backup), Json(erasure)))
 }
 
 async fn find(
@@ -195,21 +200,29 @@ async fn find(
     caller: &Caller,
     topic: TopicRef,
     number: u64,
-) -> Result<ErasureResponse, Problem> {
+) -> Result<(ErasureResponse, BackupState), Problem> {
     let missing =
         Problem::new(ErrorCode::RouteNotFound, format!("topic {} has no erasure {number}", topic.name));
-    query(services, caller, ListErasures { topic, number: Some(number) }).await?.pop().ok_or(missing)
+    let (mut erasures, backup) =
+        query(services, caller, ListErasures { topic, number: Some(number) }).await?;
+    Ok((erasures.pop().ok_or(missing)?, backup))
 }
 
 async fn query(
     services: &Services,
     caller: &Caller,
     request: ListErasures,
-) -> Result<Vec<ErasureResponse>, Problem> {
+) -> Result<(Vec<ErasureResponse>, BackupState), Problem> {
     let namesakes = ListDeletedTopics { name: Some(request.topic.name.clone()), after: None, limit: 1 };
     let deleted = services.client.query(namesakes).await?.topics.pop();
     let deleted = deleted.map(|topic| format!("deleted topics named {}, until they are purged", topic.name));
     let list = services.client.query(request).await.map_err(Problem::described)?;
+
+    // A restore must not make records readable that were reported as unreadable. Later stages begin after `commit.deadline.ms`.
+    let has_just_searched = list.erasures.iter().any(|erasure| erasure.stage == ErasureStage::Uploads);
+    let backup =
+        if has_just_searched { services.client.wait_for_backup().await } else { BackupState::Complete };
+
     let dead_letters = list.dead_letter_topics.iter().map(|topic| {
         if caller.may(Operation::Describe, Resource::Topic(topic.as_str())) {
             format!("dead-letter topic {topic}")
@@ -219,7 +232,7 @@ async fn query(
     });
     let fixed = list.has_predecessor.then_some(LEFT_BY_RESTORE).into_iter().chain(NEVER_REACHED);
     let not_reached: Vec<_> = dead_letters.chain(deleted).chain(fixed.map(str::to_owned)).collect();
-    Ok(list.erasures.into_iter().map(|erasure| response(erasure, not_reached.clone())).collect())
+    Ok((list.erasures.into_iter().map(|erasure| response(erasure, not_reached.clone())).collect(), backup))
 }
 
 fn response(erasure: ErasureDescription, not_reached: Vec<String>) -> ErasureResponse {
@@ -263,11 +276,13 @@ fn explain(wait: ErasureWait) -> &'static str {
         ErasureWait::Rebuild => "the end of the rebuild of the table, which must not be paused",
         ErasureWait::CommitDeadline => "earlier merges, compactions and exports (commit.deadline.ms or more)",
         ErasureWait::Rewrite => "the rewrite of shared objects (erase.delay.ms)",
-        ErasureWait::LogCut => "the removal of small appends from the metadata log (erase.delay.ms)",
+        ErasureWait::LogCut => {
+            "the removal of small appends and error texts from the metadata log (erase.delay.ms)"
+        }
         ErasureWait::DeadObjects => "the deletion of replaced objects (delete.grace.ms)",
         ErasureWait::TableSweep => "the deletion of old table files (table.grace.ms)",
         ErasureWait::Orphans => "the search for failed uploads (orphan.age.ms, orphan.scan.interval.ms)",
         ErasureWait::Originals => "the erasure of the records of which these are dead letters",
-        ErasureWait::Backup => "the removal of small appends from the backup",
+        ErasureWait::Backup => "the removal of small appends and error texts from the backup",
     }
 }

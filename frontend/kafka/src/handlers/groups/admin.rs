@@ -236,6 +236,9 @@ pub(crate) async fn delete(
         };
         results.push((name, error));
     }
+    if results.iter().any(|(_, error)| *error == KafkaError::None) {
+        server.services.client.wait_for_backup().await;
+    }
     DeleteGroupsResponse { results }
 }
 

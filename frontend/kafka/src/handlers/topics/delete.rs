@@ -65,7 +65,11 @@ pub(crate) async fn delete(
         DeletedTopic { name: topic.name, topic_id, error, error_message }
     });
     let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
-    DeleteTopicsResponse { topics: topics.collect().await }
+    let topics: Vec<DeletedTopic> = topics.collect().await;
+    if topics.iter().any(|topic| topic.error == KafkaError::None) {
+        server.services.client.wait_for_backup().await;
+    }
+    DeleteTopicsResponse { topics }
 }
 
 /// Adds the name to an id, and checks the permission.

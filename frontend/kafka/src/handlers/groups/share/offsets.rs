@@ -16,7 +16,9 @@ use carnax_kafka::message::share::offsets::{
     SharePartitionOffset, ShareTopicOffsets, WantedShareOffsets,
 };
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{PutQueue, QueueDescription, QueuePartition, QueueReset, QueueTopic, ResetQueue};
+use carnax_rpc::{
+    DeclareQueue, PutQueue, QueueDescription, QueuePartition, QueueReset, QueueTopic, ResetQueue,
+};
 use serde_json::json;
 
 use super::super::consumer::invalid;
@@ -133,13 +135,14 @@ async fn alter_topics(
         topics.push(AlteredShareTopic { topic_name, topic_id, partitions });
     }
     if !offsets.is_empty() {
-        let create = PutQueue {
+        let definition = PutQueue {
             queue: queue.clone(),
             topics: None,
             start: None,
             config: BTreeMap::new(),
             token: caller.account().cloned(),
         };
+        let create = DeclareQueue { definition };
         let change = Change::new("queue.put", format_args!("group/{queue}"));
         let created =
             server.services.change(caller, change, server.services.client.idempotent_command(create)).await;
@@ -196,7 +199,9 @@ async fn reset(
     let change = Change::new("group.reset", format_args!("group/{queue}")).with(json!({"to": to}));
     let command = ResetQueue { queue, to, only_if_empty: true, token: caller.account().cloned() };
     let reset = server.services.change(caller, change, server.services.client.command(command)).await;
-    reset.map(drop).map_err(|error| queues::refusal(server, &error.into_problem()))
+    reset.map_err(|error| queues::refusal(server, &error.into_problem()))?;
+    server.services.client.wait_for_backup().await;
+    Ok(())
 }
 
 /// The topics of a group in a response, its error and the message.

@@ -1,8 +1,8 @@
-//! The header that tells the caller that a restore would still undo its change of access.
+//! The header that tells the caller that a restore would still undo its change of access or its removal.
 
 use axum::response::AppendHeaders;
 use carnax_core::http::header;
-use carnax_frontend_base::access::BackupState;
+use carnax_frontend_base::metadata_client::BackupState;
 
 pub(crate) type BackupHeader = AppendHeaders<Option<(&'static str, &'static str)>>;
 
