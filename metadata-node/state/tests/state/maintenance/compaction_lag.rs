@@ -3,7 +3,7 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_core::topic::MAX_COMPACTION_LAG;
-use carnax_metadata_state::{Command, answer};
+use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::{CompactionRound, FinishCompaction, PlanCompaction};
 
 use crate::maintenance::retention::{DAY, Log, MINUTE, alter};
@@ -69,13 +69,23 @@ fn the_lag_needs_level_12() {
 }
 
 #[test]
-fn a_rewrite_does_not_extend_the_minimum_lag_beyond_the_maximum() {
+fn the_minimum_lag_counts_from_the_append_also_after_a_merge() {
     let lags =
         [("cleanup.policy", "compact"), ("min.compaction.lag.ms", "120000"), (MAX_COMPACTION_LAG, "150000")];
-    let mut log = Log::new(12, &lags);
-    log.append(&[START; 2]);
-    log.writer.wait(MINUTE);
-    log.merge(0, START);
-    assert_eq!(round_after(&log, 149_999), None);
-    assert!(round_after(&log, 150_000).is_some());
+    for timestamp in [START - 30 * DAY, START, START + 30 * DAY] {
+        let mut log = Log::new(FeatureLevel::CURRENT.0, &lags);
+        log.append(&[timestamp; 2]);
+        log.writer.wait(MINUTE);
+        log.merge(0, timestamp);
+        assert_eq!(round_after(&log, 119_999), None);
+        assert!(round_after(&log, 121_000).is_some());
+    }
+}
+
+#[test]
+fn an_old_timestamp_does_not_make_a_new_record_overdue() {
+    let mut log = compacted_log(&DAY.to_string());
+    log.append(&[START - 30 * DAY]);
+    assert_eq!(round_after(&log, DAY - 1), None);
+    assert!(round_after(&log, DAY).is_some());
 }
