@@ -43,7 +43,8 @@ class Queue:
         found = self.server.call("GET", self.path)
         assert found["counts"] == {"waiting": waiting, "scheduled": scheduled, "leased": leased, "dead": dead}, found
         page.open(f"queues/{self.name}")
-        totals = [(found | found["totals"])[name] for name in ["acknowledged", "cancelled", "discarded", "dead_lettered", "expired", "forgotten"]]
+        names = ["acknowledged", "cancelled", "discarded", "dead_lettered", "expired", "forgotten", "skipped"]
+        totals = [(found | found["totals"])[name] for name in names]
         page.expect("[data-count]", *map(str, [waiting, scheduled, leased, dead, *totals]))
 
 

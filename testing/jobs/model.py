@@ -155,7 +155,7 @@ class Model:
         return {
             "acknowledged": len(self.with_fate(Fate.DONE)),
             "cancelled": len(self.with_fate(Fate.CANCELLED, Fate.INTERRUPTED)),
-            "discarded": sum(not job.has_letter for job in self.with_fate(Fate.DISCARDED)),
+            "discarded": len(self.with_fate(Fate.DISCARDED)),
             "dead_lettered": sum(job.has_letter for job in self.jobs.values()),
             "expired": 0,
         }

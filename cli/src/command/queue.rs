@@ -215,12 +215,12 @@ fn summary(details: &QueueDetails) -> String {
 }
 
 fn description(details: &QueueDetails) -> String {
-    let QueueDetails { queue, forgotten, cancelled, discarded, .. } = details;
+    let QueueDetails { queue, forgotten, cancelled, discarded, skipped, .. } = details;
     let QueueTotals { delivered, acknowledged, dead_lettered, dropped, expired } = queue.totals;
     let mut text = summary(details);
     text.push_str(&format!(
         "in total: {}, {} acknowledged, {}, {dropped} dropped, {expired} expired, {forgotten} forgotten, \
-         {cancelled} cancelled, {discarded} discarded\n",
+         {cancelled} cancelled, {discarded} discarded, {skipped} skipped\n",
         counted(delivered, "delivery"),
         number(acknowledged),
         counted(dead_lettered, "dead letter")
@@ -229,6 +229,7 @@ fn description(details: &QueueDetails) -> String {
         (dropped, "dropped: messages that died without a dead letter, and were kept for a redrive\n"),
         (expired, "expired: unfinished messages that retention or a trim removed\n"),
         (*forgotten, "forgotten: dead messages that retention, a trim or a limit removed before a redrive\n"),
+        (*skipped, "skipped: at most this many messages were removed by key compaction or an erasure\n"),
     ] {
         if count > 0 {
             text.push_str(meaning);

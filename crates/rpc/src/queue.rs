@@ -33,7 +33,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{QueueMemberDescription, QueueStart, QueueTotals};
 
-/// Creates or changes a queue. Idempotent.
+/// Creates or changes a queue. Idempotent. From level 17 on, a request with neither `topics` nor `start` creates none, and
+/// fails with `queue_not_found` instead.
 ///
 /// Fails with `topic_not_found` if a new topic or a new dead-letter topic does not exist, and with `conflict` if `order`
 /// changes while delivered messages are unfinished.
@@ -85,7 +86,7 @@ pub struct QueueDescription {
     /// Dead messages without a dead letter that can be sent back.
     #[serde(default)]
     pub kept: u64,
-    /// Dead messages that were removed from `kept` by a limit, retention or a trim, since the creation of the queue.
+    /// Kept messages and dead letters that were removed before a redrive, since the creation of the queue.
     #[serde(default)]
     pub forgotten: u64,
     /// Its records in the dead-letter topic that were neither sent back nor discarded.
@@ -94,9 +95,13 @@ pub struct QueueDescription {
     /// Cancelled and purged messages, since the creation of the queue.
     #[serde(default)]
     pub cancelled: u64,
-    /// Dead messages without a dead letter that were discarded, since the creation of the queue.
+    /// Dead messages and dead letters that were discarded, since the creation of the queue.
     #[serde(default)]
     pub discarded: u64,
+    /// An upper bound for the messages and dead letters whose records were gone when the queue reached them, since its
+    /// creation.
+    #[serde(default)]
+    pub skipped: u64,
     /// Messages whose delivery time has not come. They are not in `counts`.
     #[serde(default)]
     pub scheduled: u64,

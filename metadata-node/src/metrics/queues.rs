@@ -35,8 +35,10 @@ carnax_platform::metrics! {
         expired: IntCounterVec("carnax_metadata_queue_expired_messages_total", ["queue"]);
         /// Dead messages without a dead letter that can be sent back. Measured while leading.
         kept: IntGaugeVec("carnax_metadata_queue_kept_messages", ["queue"]);
-        /// Kept messages that a limit, retention or a trim removed. Measured while leading.
+        /// Kept messages and dead letters that were removed before a redrive. Measured while leading.
         forgotten: IntCounterVec("carnax_metadata_queue_forgotten_messages_total", ["queue"]);
+        /// Upper bound for the messages that key compaction or an erasure removed. Measured while leading.
+        skipped: IntCounterVec("carnax_metadata_queue_skipped_messages_total", ["queue"]);
         /// 1 if the queue is paused. Measured while leading.
         paused: IntGaugeVec("carnax_metadata_queue_paused", ["queue"]);
         /// 1 if a limit on its rate or concurrency holds back messages. Measured while leading.
@@ -56,6 +58,7 @@ pub(crate) fn families(mut queues: Vec<QueueDescription>) -> Vec<MetricFamily> {
         counts,
         kept,
         forgotten,
+        skipped,
         paused,
         limited_by,
         scheduled,
@@ -75,6 +78,7 @@ pub(crate) fn families(mut queues: Vec<QueueDescription>) -> Vec<MetricFamily> {
         metrics.expired.with_label_values(&labels).inc_by(counts.totals.expired);
         metrics.kept.with_label_values(&labels).set(signed(*kept));
         metrics.forgotten.with_label_values(&labels).inc_by(*forgotten);
+        metrics.skipped.with_label_values(&labels).inc_by(*skipped);
         metrics.paused.with_label_values(&labels).set(i64::from(*paused));
         let is_limited = limited_by.as_ref().is_some_and(|limit| limit != QUEUE_UNFINISHED_MAX);
         metrics.limited.with_label_values(&labels).set(i64::from(is_limited));

@@ -38,7 +38,7 @@ fn report(queue: &GroupName, before: QueueLosses, after: QueueLosses) {
     for (before, total, event) in [
         (before.dropped, after.dropped, "messages died without a dead letter, see `carnax queue redrive`"),
         (before.expired, after.expired, "unfinished messages removed by retention or a trim"),
-        (before.forgotten, after.forgotten, "kept dead messages removed by retention, a trim or their limit"),
+        (before.forgotten, after.forgotten, "dead messages removed by retention, a trim or their limit"),
     ] {
         // A lower total belongs to a new queue with the same name.
         let messages = total.checked_sub(before).unwrap_or(total);

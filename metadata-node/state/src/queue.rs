@@ -23,13 +23,16 @@ mod check;
 mod copies;
 mod endings;
 mod enqueue;
+mod erasure;
 mod errors;
 mod extent;
+mod growth;
 mod holes;
 mod inactive;
 mod job;
 mod kept;
 mod lease;
+mod letter_losses;
 mod letters;
 mod line;
 mod marks;
@@ -51,6 +54,7 @@ mod slots;
 mod sweep;
 mod throttle;
 mod timetable;
+mod topic_losses;
 mod withdrawn;
 
 use std::sync::Arc;
@@ -76,7 +80,7 @@ use self::errors::Errors;
 pub(crate) use self::extent::Extent;
 pub(crate) use self::holes::Holes;
 pub(crate) use self::job::Fate;
-pub(crate) use self::lease::Budget;
+pub(crate) use self::lease::{Budget, Offsets};
 pub(crate) use self::letters::{Floor, Letters};
 use self::line::Line;
 pub(crate) use self::marks::{Marks, PAST_RANGES_MAX, PastRange};
@@ -134,14 +138,16 @@ pub(crate) struct Queue {
     pub(crate) inactive_schedule: Timetable,
     /// Dead messages that get no dead letter. Their `due` is the time of their death.
     pub(crate) kept: Runs,
-    /// The number of kept messages that a limit or a trim has removed.
+    /// The number of kept messages and dead letters that were removed before a redrive.
     pub(crate) forgotten: u64,
     pub(crate) moved: Moved,
     pub(crate) endings: Endings,
     /// The number of cancelled and purged messages.
     pub(crate) cancelled: u64,
-    /// The number of dead messages without a dead letter that were discarded.
+    /// The number of dead messages and dead letters that were discarded.
     pub(crate) discarded: u64,
+    /// An upper bound for the messages and dead letters whose records were gone when the queue reached them.
+    pub(crate) skipped: u64,
     /// The offsets of its dead letters, in place of holes. They tell them from those of other queues in the same topic.
     pub(crate) letters: Holes,
     pub(crate) floor: Floor,
@@ -168,6 +174,8 @@ pub(crate) struct Queues {
     pub(crate) by_name: OrdMap<GroupName, Arc<Queue>>,
     /// The queues of each topic name.
     by_topic: OrdMap<TopicName, OrdSet<GroupName>>,
+    /// The queues by the topic of their [`Queue::letters`].
+    by_letter_topic: OrdMap<TopicId, OrdSet<GroupName>>,
     /// The highest version that a queue has had.
     pub(crate) last_version: u64,
     usage: Usage,
@@ -180,6 +188,8 @@ pub(crate) struct Queues {
     pub(crate) holes: Holes,
     /// The [`Queue::letters`] of queues that were deleted or have left their dead-letter topic, from level 16 on.
     pub(crate) abandoned_letters: Holes,
+    /// The end that a partition had at the last [growth] of its topic, until the log start reaches it. Empty below level 17.
+    pub(crate) grown_at: OrdMap<TopicPartition, Offset>,
     pub(crate) marks: Marks,
 }
 
@@ -207,6 +217,7 @@ impl Queue {
             endings: Endings::default(),
             cancelled: 0,
             discarded: 0,
+            skipped: 0,
             letters: Holes::default(),
             floor: Floor::default(),
             copies: Copies::default(),
@@ -271,10 +282,13 @@ impl Queues {
         if let Some(entry) = queue.sweeping_entry(name) {
             self.sweeping.remove(&entry);
         }
+        let letter_topic = queue.noted_letter_topic();
         let result = change(queue);
         self.sweeping.extend(queue.sweeping_entry(name));
         self.usage.replace(queue.owner.as_ref(), before, Sizes::of(queue));
         self.removals.replace(name, &removed, &queue.removed);
+        let new_letter_topic = queue.noted_letter_topic();
+        self.index_letters(name, letter_topic, new_letter_topic);
         Ok(result)
     }
 
@@ -287,6 +301,7 @@ impl Queues {
         self.sweeping.extend(queue.sweeping_entry(name));
         self.usage.replace(queue.owner.as_ref(), Sizes::default(), Sizes::of(&queue));
         self.removals.replace(name, &Removed::new(), &queue.removed);
+        self.index_letters(name, None, queue.noted_letter_topic());
         self.by_name.insert(name.clone(), Arc::new(queue));
     }
 
@@ -304,6 +319,7 @@ impl Queues {
         }
         self.usage.replace(queue.owner.as_ref(), Sizes::of(&queue), Sizes::default());
         self.removals.replace(name, &queue.removed, &Removed::new());
+        self.index_letters(name, queue.noted_letter_topic(), None);
     }
 
     /// The partitions of all queues. Only a restore adds some beyond the limit.
@@ -339,6 +355,9 @@ impl Queues {
         self.holes.trim(on, partition.log_start);
         self.abandoned_letters.trim(on, partition.log_start);
         self.marks.trim(on, partition.log_start);
+        if self.grown_at.get(&on).is_some_and(|end| *end <= partition.log_start) {
+            self.grown_at.remove(&on);
+        }
     }
 
     /// Adds the partitions of a new topic, or the new partitions of a topic, which are empty.
@@ -354,6 +373,7 @@ impl Queues {
         self.holes.topic_deleted(id);
         self.abandoned_letters.topic_deleted(id);
         self.marks.topic_deleted(id);
+        self.forget_growth(id);
         self.remove_bookmarks(id, topic);
         for name in &self.removals.queues(id) {
             self.change_known(name, |queue| queue.drop_bookmark(id));
@@ -413,6 +433,7 @@ impl Queues {
             last_version: self.last_version,
             holes: self.holes.clone(),
             abandoned_letters: self.abandoned_letters.clone(),
+            grown_at: self.grown_at.clone(),
             marks: self.marks.clone(),
             ..Self::default()
         }

@@ -37,7 +37,7 @@ pub struct QueueDetails {
     /// Dead messages that can be sent back although they are in no dead-letter topic.
     #[serde(default)]
     pub kept: u64,
-    /// Dead messages that are no longer kept, since the creation of the queue.
+    /// Kept messages and dead letters that were removed before a redrive, since the creation of the queue.
     #[serde(default)]
     pub forgotten: u64,
     /// The number of messages in each state.
@@ -47,9 +47,12 @@ pub struct QueueDetails {
     /// Cancelled and purged messages, since the creation of the queue.
     #[serde(default)]
     pub cancelled: u64,
-    /// Dead messages without a dead letter that were discarded, since the creation of the queue.
+    /// Dead messages and dead letters that were discarded, since the creation of the queue.
     #[serde(default)]
     pub discarded: u64,
+    /// At most this many messages and dead letters were lost to key compaction or an erasure, since the creation of the queue.
+    #[serde(default)]
+    pub skipped: u64,
     /// Why dead messages are not copied to the dead-letter topic, if a permission or a credential has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letters_stopped: Option<String>,

@@ -15,6 +15,8 @@ export const REASONS = [
   'deletion_protected',
   'config_follows_mirror',
   'dead_jobs',
+  'ordered_jobs',
+  'keys_moved',
   'redrive_queue',
   'idempotency_key_expired',
   'producer_expired',

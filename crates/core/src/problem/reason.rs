@@ -91,6 +91,15 @@ reasons! {
     DeadJobs = "dead_jobs", Conflict,
         "the change would discard dead jobs whose letters are in topic {topic}, up to {actual}: redrive or discard them first, \
          or confirm a change of settings with discard_dead=true (`carnax queue alter --discard-dead`)";
+    /// More partitions would break the order of the unfinished jobs of a queue with `order=key`.
+    OrderedJobs = "ordered_jobs", Conflict,
+        "topic {topic} cannot get more partitions: queue {expected} has order=key and up to {actual} unfinished or dead jobs, \
+         which later jobs of their keys would overtake; stop the producers, let the workers finish, and redrive or discard \
+         dead jobs, or give up all jobs with `carnax queue purge {expected}`";
+    /// A queue with `order=key` would run jobs from before its topic got more partitions.
+    KeysMoved = "keys_moved", Conflict,
+        "order=key cannot be kept: topic {topic} has jobs from before it got more partitions, which moved their keys; start \
+         the queue at latest, or finish or purge these jobs with order=none first";
     /// The queue records which dead letters of another queue were sent back.
     RedriveQueue = "redrive_queue", Conflict,
         "this queue records the redrives of queue {expected}, whose finished jobs would be dead again: purge, reset or delete \

@@ -83,15 +83,28 @@ impl<'a> Progress<'a> {
         Ok(self.client.idempotent_command(claim).await.map_err(CommandError::into_problem)?.ranges)
     }
 
-    /// Finishes claimed letters without sending them.
-    pub(super) async fn finish(&self, claimed: &[MessageRange]) -> Result<MessagesSettled, Problem> {
-        let acknowledge = |range: &MessageRange| Settlement {
+    /// Gives claimed letters up.
+    pub(super) async fn discard(&self, claimed: &[MessageRange]) -> Result<MessagesSettled, Problem> {
+        self.settle(claimed, SettleAction::Acknowledge).await
+    }
+
+    /// Passes claimed offsets that have no letter of the queue. If they had one, the queue counts it as skipped.
+    pub(super) async fn skip(&self, claimed: &[MessageRange]) -> Result<MessagesSettled, Problem> {
+        self.settle(claimed, SettleAction::Skip).await
+    }
+
+    async fn settle(
+        &self,
+        claimed: &[MessageRange],
+        action: SettleAction,
+    ) -> Result<MessagesSettled, Problem> {
+        let settlement = |range: &MessageRange| Settlement {
             range: *range,
             lease: LeaseRef::Id(self.lease),
-            action: SettleAction::Acknowledge,
+            action,
             error: None,
         };
-        let settlements = claimed.iter().map(acknowledge).collect();
+        let settlements = claimed.iter().map(settlement).collect();
         let settle = SettleMessages { queue: self.queue.clone(), settlements, release: None };
         self.client.idempotent_command(settle).await.map_err(CommandError::into_problem)
     }

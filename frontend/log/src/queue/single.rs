@@ -241,7 +241,7 @@ impl<'a> Messages<'a> {
         progress.put(topic).await?;
         let ranges: Vec<_> = letters.iter().copied().map(range_of).collect();
         let claimed = progress.claim(ranges).await?;
-        let settled = progress.finish(&claimed).await?;
+        let settled = progress.discard(&claimed).await?;
         let result = |letter: &MessageId| {
             let index = claimed.iter().position(|range| *range == range_of(*letter));
             let status = match index.map(|index| settled.reason(index, letter.offset)) {

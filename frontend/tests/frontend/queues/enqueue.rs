@@ -1,5 +1,7 @@
 //! Goal: no acknowledged job is swallowed by a job without a record, or stored where its queue does not read it.
 
+use std::time::Duration;
+
 use carnax_object_store::Verb;
 use serde_json::{Value, json};
 
@@ -26,12 +28,13 @@ async fn is_stored(frontend: &Frontend, once: &str) -> bool {
     is_stored
 }
 
-/// Removes the records with the key `gone` from a topic.
+/// Removes the records with the key `gone` from a topic. Its lag ends the wait for unfinished jobs.
 async fn compact(frontend: &Frontend, topic: &str) {
-    let config = json!({"config": {"cleanup.policy": "compact"}}).to_string();
+    let config = json!({"config": {"cleanup.policy": "compact", "max.compaction.lag.ms": 1}}).to_string();
     frontend.call("PATCH", &format!("/v1/topics/{topic}"), &[], config).await.ok();
     let records = json!({"records": [{"key": "gone", "value": "newest"}]});
     frontend.post(&format!("/v1/topics/{topic}/records"), records).await.ok();
+    frontend.metadata.advance(Duration::from_millis(1));
     assert_eq!(worker(frontend).work().await.unwrap().compacted, 1);
 }
 

@@ -64,3 +64,19 @@ async fn no_message_passes_one_that_was_not_read() {
     frontend.start_another().await.post(RECEIVE, json!({"max": 3})).await.problem("damaged_batch");
     assert_eq!(counts(&frontend).await, [1, 1, 0, 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_gets_more_partitions_only_when_its_ordered_jobs_are_finished() {
+    let frontend = start_with_queue(json!({"order": "key"})).await;
+    let grow = async |path| frontend.call("PATCH", path, &[], json!({"partitions": 2}).to_string()).await;
+    send(&frontend, &["a0"]).await;
+
+    for path in ["/v1/topics/jobs?dry_run=true", "/v1/topics/jobs"] {
+        let refusal = grow(path).await.problem("conflict");
+        assert_eq!([&refusal["reason"], &refusal["expected"]], ["ordered_jobs", "work"]);
+    }
+
+    let ack = receipts(&receive(&frontend, 1).await);
+    frontend.post(RECEIVE, json!({"ack": ack})).await.ok();
+    assert_eq!(grow("/v1/topics/jobs").await.ok()["partitions"], 2);
+}

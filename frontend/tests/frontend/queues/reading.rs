@@ -81,6 +81,9 @@ async fn offsets_that_compaction_has_removed_are_passed_with_one_command_per_hol
             "{order}: {}",
             frontend.metadata.applied() - before
         );
+
+        let queue = describe(&frontend).await;
+        assert_eq!([&queue["skipped"], &queue["totals"]["delivered"]], [1_000, 4], "{order}");
     }
 }
 

@@ -59,7 +59,7 @@ pub struct QueueLosses {
     pub dropped: u64,
     /// Unfinished messages that retention or a trim removed.
     pub expired: u64,
-    /// Dropped messages that can no longer be sent back.
+    /// Kept messages and dead letters that can no longer be sent back.
     pub forgotten: u64,
 }
 
@@ -258,6 +258,7 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
         dead_letters: state.groups.queues.count_letters(&state.topics, name),
         cancelled: queue.cancelled,
         discarded: queue.discarded,
+        skipped: queue.skipped,
         member_count: queue.members.len() as u64,
         newly_created: false,
         has_scheduled: false,

@@ -15,14 +15,14 @@ use crate::command::{self, Apply, Command, Outcome, Reply};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::queue::{
-    Budget, Edit, Letters, QueueChange, Queues, Room, check_budget, check_receive, check_settle, name_in_use,
-    notice, range_of,
+    Budget, Edit, Letters, Offsets, QueueChange, Queues, Room, check_budget, check_receive, check_settle,
+    name_in_use, notice, range_of,
 };
 use crate::state::State;
 
 impl Apply for PutQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        check_name(state, &self.queue)?;
+        check_definition(state, at, self)?;
         state.edit_queue(at, &self.queue, self.token.as_ref(), Letters::Keep, |queues, edit| {
             queues.put(edit, self)
         })
@@ -32,7 +32,7 @@ impl Apply for PutQueue {
 impl Apply for ForcePutQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let request @ PutQueue { queue, token, .. } = &self.definition;
-        check_name(state, queue)?;
+        check_definition(state, at, request)?;
         let reply =
             state.edit_queue(at, queue, token.as_ref(), Letters::DiscardIfNeeded, |queues, edit| {
                 queues.put(edit, request)
@@ -120,13 +120,15 @@ impl Apply for ReceiveMessages {
         let was_full = state.least_room(at, &self.queue) == 0;
         let (queues, topics) = (&mut state.groups.queues, &state.topics);
         let scope = queues.get(&self.queue)?.scope(self)?;
+        let holes = queues.holes.clone();
         let (settled, touched) = queues.change_bounded(&self.queue, at.level, |queue| {
-            queue.settle(topics, at, &self.settlements, None)
+            queue.settle(topics, &holes, at, &self.settlements, None)
         })?;
         let room = queues.room(queues.get(&self.queue)?, state.settings.typed.queue_unfinished_max, at.level);
         let marks = queues.marks.clone();
+        let offsets = Offsets { marks: &marks, holes: &holes };
         let (promoted, woken) = queues.change(&self.queue, |queue| {
-            (queue.lease(topics, &marks, at, self, &scope, room), touched.woken(queue, topics, was_full))
+            (queue.lease(topics, offsets, at, self, &scope, room), touched.woken(queue, topics, was_full))
         })?;
         // Retention counts from their delivery time, as for other scheduled messages.
         for range in promoted {
@@ -143,13 +145,20 @@ impl Apply for SettleMessages {
         check_settle(self)?;
         let was_full = state.least_room(at, &self.queue) == 0;
         let topics = &state.topics;
-        let (reply, done) = state.groups.queues.change_bounded(&self.queue, at.level, |queue| {
-            let (settled, touched) = queue.settle(topics, at, &self.settlements, self.release.as_ref());
+        let holes = state.groups.queues.holes.clone();
+        let (reply, touched) = state.groups.queues.change_bounded(&self.queue, at.level, |queue| {
+            let (settled, touched) =
+                queue.settle(topics, &holes, at, &self.settlements, self.release.as_ref());
             let woken = touched.woken(queue, topics, was_full);
-            (Reply::MessagesSettled { settled, woken }, touched.acknowledged)
+            (Reply::MessagesSettled { settled, woken }, touched)
         })?;
-        state.once_jobs_done(at, &self.queue, &done);
-        state.once_letters_discarded(at, &self.queue, &done);
+
+        if at.level >= FeatureLevel::COUNTED_LOSSES {
+            state.groups.queues.count_unsent_letters(&self.queue, &touched.acknowledged, &touched.skipped);
+        }
+        state.once_jobs_done(at, &self.queue, &touched.acknowledged);
+        state.once_letters_discarded(at, &self.queue, &touched.acknowledged);
+        state.once_letters_discarded(at, &self.queue, &touched.skipped);
         Ok(reply)
     }
 }
@@ -238,11 +247,21 @@ impl State {
         let before = queues.clone();
         let reply = changed(change(queues, &edit)?);
 
-        if at.level >= FeatureLevel::QUEUES_OWN_LETTERS
-            && let Err(problem) = queues.settle_letters(&before, edit.topics, at.time, name, letters)
-        {
+        let mut checked = Ok(());
+        if at.level >= FeatureLevel::ORDERED_GROWTH {
+            checked = queues.check_order_can_start(&before, edit.topics, name);
+        }
+        if at.level >= FeatureLevel::QUEUES_OWN_LETTERS {
+            checked =
+                checked.and_then(|()| queues.settle_letters(&before, edit.topics, at.time, name, letters));
+        }
+        if let Err(problem) = checked {
             *queues = before;
             return Err(problem);
+        }
+
+        if at.level >= FeatureLevel::COUNTED_LOSSES {
+            queues.count_discarded_letters(&before, edit.topics, name);
         }
         Ok(reply)
     }
@@ -280,6 +299,15 @@ impl State {
         let free = self.groups.queues.room(queue, self.settings.typed.queue_unfinished_max, at.level);
         Room::new(queue, free, at.level).least().min(queue.least_slots(at.time))
     }
+}
+
+/// A change of only settings can follow the deletion of its queue, which must not return without topics.
+fn check_definition(state: &State, at: Moment, request: &PutQueue) -> Result<(), Problem> {
+    check_name(state, &request.queue)?;
+    if at.level >= FeatureLevel::SETTINGS_NEED_QUEUE && request.topics.is_none() && request.start.is_none() {
+        state.groups.queues.get(&request.queue)?;
+    }
+    Ok(())
 }
 
 fn check_name(state: &State, name: &GroupName) -> Result<(), Problem> {

@@ -81,7 +81,11 @@ impl Apply for command::Retain<'_> {
             let Some(topic) = state.topics.live(on.topic) else { continue };
             let Ok(partition) = topic.partition(on.partition) else { continue };
             let known = PartitionRef { on: *on, topic, partition };
-            let expiry = Moment { time: state.deletion_time(at.time), ..at };
+            if state.mirrors.leaves_retention_to_source(known, at.level) {
+                continue;
+            }
+
+            let expiry = Moment { time: state.retention_time(at.time, topic.typed.retention), ..at };
             let holds = || state.groups.queues.holds(&state.topics, expiry, *on);
             let start =
                 retention::log_start(known, &state.segments, &state.tables, holds, expiry, &mut slices_left);
@@ -89,6 +93,9 @@ impl Apply for command::Retain<'_> {
 
             moved += 1;
             positions += state.groups.queues.readers(&topic.name);
+            if at.level >= FeatureLevel::COUNTED_LOSSES {
+                positions += state.groups.queues.with_letters_in(on.topic).count();
+            }
             state.move_log_start(at, *on, start);
             woken.extend(state.groups.queues.woken_by_trim(&state.topics, *on));
             if at.level >= FeatureLevel::BOUNDED_ENTRIES

@@ -44,9 +44,9 @@ pub struct Records {
     pub retention: Option<Duration>,
     /// Whether `retention.bytes` applies.
     pub has_byte_limit: bool,
-    /// The longest `retention.wait.ms` of its queues.
+    /// The longest `retention.wait.ms` of its queues, and of those with dead letters in it.
     pub wait: Duration,
-    /// The offset from which retention may wait for a table or for scheduled records.
+    /// The offset from which retention may wait for a table, a mirror or scheduled records.
     pub held_from: Offset,
 }
 
@@ -130,10 +130,14 @@ fn records(state: &State, known: PartitionRef<'_>) -> Records {
     let moved =
         queues.by_name.values().filter_map(|queue| queue.moved.within(on, Offset::ZERO..Offset::MAX).next());
     let wait = readers.map(|queue| Duration::from_millis(queue.config.retention_wait_ms.into())).max();
+    let letters = queues.letter_holds(&state.topics, state.served_level(), on).into_iter();
+    let letter_wait = letters.map(|(_, wait)| wait).max();
     let retention = topic.typed.retention.filter(|_| topic.typed.cleanup_delete);
     let scheduled = wait.zip(retention).map_or(Offset::MAX, |(wait, retention)| {
         queues.marks.first_after(on, state.log_time.saturating_sub(retention).saturating_sub(wait))
     });
+    let is_left_to_source = state.mirrors.leaves_retention_to_source(known, state.served_level());
+    let exported = if is_left_to_source { Offset::ZERO } else { state.tables.held_from(known) };
     Records {
         topic: topic.name.clone(),
         is_deleted: topic.deletion.is_some(),
@@ -143,10 +147,8 @@ fn records(state: &State, known: PartitionRef<'_>) -> Records {
         has_holes: queues.holes.0.contains_key(&on),
         retention,
         has_byte_limit: topic.typed.cleanup_delete && topic.typed.retention_bytes.is_some(),
-        wait: wait.unwrap_or_default(),
-        held_from: moved
-            .map(|(offset, _)| offset)
-            .fold(scheduled.min(state.tables.held_from(known)), Offset::min),
+        wait: wait.max(letter_wait).unwrap_or_default(),
+        held_from: moved.map(|(offset, _)| offset).fold(scheduled.min(exported), Offset::min),
     }
 }
 

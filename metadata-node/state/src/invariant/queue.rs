@@ -24,6 +24,7 @@ pub(super) fn check(state: &State) -> Vec<String> {
     let mut broken: Vec<String> = violated!(
         state,
         holes_are_in_partitions,
+        growths_are_in_partitions,
         marks_are_in_partitions,
         queue_indexes_match,
         queue_names_are_not_groups
@@ -209,6 +210,13 @@ fn holes_are_in_partitions(state: &State) -> bool {
     let queues = &state.groups.queues;
     queues.holes.0.iter().chain(&queues.abandoned_letters.0).all(|(on, spans)| {
         partition_of(&state.topics, *on).is_some_and(|partition| Holes::are_valid(spans, partition.end))
+    })
+}
+
+/// The log start and the purge of a topic remove the offsets of its growth.
+fn growths_are_in_partitions(state: &State) -> bool {
+    state.groups.queues.grown_at.iter().all(|(on, end)| {
+        partition_of(&state.topics, *on).is_some_and(|log| log.log_start < *end && *end <= log.end)
     })
 }
 

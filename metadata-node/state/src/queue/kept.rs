@@ -45,28 +45,41 @@ impl Queues {
         })
     }
 
-    /// Removes the error texts of some messages from all queues.
-    pub(crate) fn forget_errors(
-        &mut self,
-        topics: &Topics,
-        on: TopicPartition,
-        offsets: &[(Offset, Offset)],
-    ) {
-        for name in self.of_partition(topics, on).unwrap_or_default() {
-            let _ = self.change(&name, |queue| {
-                for &(from, to) in offsets {
-                    queue.errors.clear(MessageRange { on, from, to });
-                }
-            });
-        }
-    }
-
-    /// For each queue of a partition: the first offset that it needs, and how long retention waits for it.
+    /// The offsets of a partition from which on retention waits for jobs or dead letters, and for how long.
     pub(crate) fn holds(
         &self,
         topics: &Topics,
         at: Moment,
         partition: TopicPartition,
+    ) -> Vec<(Offset, Duration)> {
+        let retention =
+            topics.get(partition.topic).and_then(|topic| topic.typed.retention).unwrap_or_default();
+        let mut holds = self.job_holds(topics, at, partition, retention, HELD_AFTER_DEATH);
+        holds.extend(self.letter_holds(topics, at.level, partition));
+        holds
+    }
+
+    /// As [`holds`](Self::holds), for key compaction. Its wait starts at the append or the delivery time, and covers all kept
+    /// messages.
+    pub(crate) fn compaction_holds(
+        &self,
+        topics: &Topics,
+        at: Moment,
+        partition: TopicPartition,
+    ) -> Vec<(Offset, Duration)> {
+        let mut holds = self.job_holds(topics, at, partition, Duration::ZERO, Duration::MAX);
+        holds.extend(self.letter_holds(topics, at.level, partition));
+        holds
+    }
+
+    /// For each queue of a partition: the first offset that it needs, and how long the removal waits for it.
+    fn job_holds(
+        &self,
+        topics: &Topics,
+        at: Moment,
+        partition: TopicPartition,
+        retention: Duration,
+        held_after_death: Duration,
     ) -> Vec<(Offset, Duration)> {
         let names = self.with_jobs_of(topics, at.level, partition);
         // A writer must not be able to suspend the retention of a topic without a queue.
@@ -75,15 +88,10 @@ impl Queues {
         }
         let hold = |name| {
             let queue = self.by_name.get(name)?;
-            Some((
-                queue.first_needed(at.time, partition)?,
-                Duration::from_millis(queue.config.retention_wait_ms.into()),
-            ))
+            Some((queue.first_needed(at.time, partition, held_after_death)?, queue.retention_wait()))
         };
         let mut holds: Vec<_> = names.iter().filter_map(hold).collect();
         // For scheduled records, retention and its wait count from the delivery time.
-        let retention =
-            topics.get(partition.topic).and_then(|topic| topic.typed.retention).unwrap_or_default();
         let recent =
             |wait| self.marks.first_after(partition, at.time.saturating_sub(retention).saturating_sub(wait));
         // A record whose time has not come, and that no queue needs, was cancelled or omitted by all of them.
@@ -168,7 +176,7 @@ impl Queue {
 
     /// The first rescheduled message for which the wait has not ended, if the wait for messages due at `expired` begins now.
     fn first_recently_moved(&self, partition: TopicPartition, expired: Timestamp) -> Option<Offset> {
-        let since = expired.saturating_sub(Duration::from_millis(self.config.retention_wait_ms.into()));
+        let since = expired.saturating_sub(self.retention_wait());
         let searched = Threshold::SearchedKeptRuns.of(SEARCHED_RUNS_MAX);
         let mut moved = self.moved.within(partition, Offset::ZERO..Offset::MAX).enumerate();
         moved
@@ -176,12 +184,17 @@ impl Queue {
             .map(|(_, (offset, _))| offset)
     }
 
-    fn first_needed(&self, now: Timestamp, partition: TopicPartition) -> Option<Offset> {
+    fn first_needed(
+        &self,
+        now: Timestamp,
+        partition: TopicPartition,
+        held_after_death: Duration,
+    ) -> Option<Offset> {
         let unfinished = self.first_unfinished(partition).or_else(|| self.first_inactive(partition));
         let mut kept = self.kept.starting_from(partition, Offset::ZERO).enumerate();
         let recent = kept.find(|(index, (_, run))| {
             *index == Threshold::SearchedKeptRuns.of(SEARCHED_RUNS_MAX)
-                || now.since(run.due) < HELD_AFTER_DEATH
+                || now.since(run.due) < held_after_death
         });
         unfinished.into_iter().chain(recent.map(|(_, (from, _))| from)).min()
     }

@@ -15,6 +15,7 @@ use carnax_rpc::{KeyHashes, LeaseId, MessageRange, QueueOrder, ReceiveMessages, 
 
 use super::Queue;
 use super::extent::Extent;
+use super::holes::Holes;
 use super::marks::Marks;
 use super::position::{PARTITION_KEY, partition_of};
 use super::priority::{Scope, Source};
@@ -37,10 +38,18 @@ pub(crate) struct Budget {
     bytes: u64,
 }
 
+/// What the cluster knows about the offsets of all partitions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Offsets<'a> {
+    pub(crate) marks: &'a Marks,
+    pub(crate) holes: &'a Holes,
+}
+
 /// A receive that is being applied.
 pub(super) struct Grant<'a> {
     pub(super) topics: &'a Topics,
     pub(super) marks: &'a Marks,
+    holes: &'a Holes,
     /// The blocks of marks that it may still pass.
     pub(super) blocks_left: usize,
     pub(super) now: Timestamp,
@@ -145,7 +154,7 @@ impl Queue {
     pub(crate) fn lease(
         &mut self,
         topics: &Topics,
-        marks: &Marks,
+        Offsets { marks, holes }: Offsets<'_>,
         Moment { time: now, level, .. }: Moment,
         request: &ReceiveMessages,
         scope: &Scope,
@@ -158,6 +167,7 @@ impl Queue {
         let mut grant = Grant {
             topics,
             marks,
+            holes,
             blocks_left: Threshold::PassedBlocks.of(PASSED_BLOCKS_MAX),
             now,
             level,
@@ -310,8 +320,27 @@ impl Queue {
             self.runs.insert(on, *offset, run);
         }
         self.add_marked(grant.marks, on, passed..next);
+        if grant.level >= FeatureLevel::COUNTED_LOSSES {
+            self.count_missing(grant, MessageRange { on, from: unknown.start, to: next }, records);
+        }
         self.set_next(on, next);
         self.end_turn(grant, scope, on);
+    }
+
+    /// Counts the passed offsets for which a read-ahead has found no record. Scheduled ones are counted when they are due.
+    fn count_missing(&mut self, grant: &Grant<'_>, passed: MessageRange, records: &[(Offset, Option<u64>)]) {
+        let MessageRange { on, mut from, to } = passed;
+        let found =
+            records.iter().map(|(offset, _)| *offset).filter(|offset| (passed.from..to).contains(offset));
+
+        for end in found.chain([to]) {
+            if from < end {
+                let scheduled: u64 = self.marked(grant.marks, on, from..end).map(|block| block.count()).sum();
+                let missing = self.missing_messages(grant.holes, on, from..end).saturating_sub(scheduled);
+                self.skipped = self.skipped.saturating_add(missing);
+            }
+            from = Offset(end.0 + 1);
+        }
     }
 
     fn end_turn(&mut self, grant: &Grant<'_>, scope: &Scope, on: TopicPartition) {

@@ -100,9 +100,11 @@ impl Queues {
             return 0;
         }
 
-        let others = self.by_name.iter().filter(|(other, _)| *other != name).map(|(_, other)| other);
-        let others: Vec<_> =
-            others.filter(|other| other.letters.0.get_min().is_some_and(|(on, _)| on.topic == id)).collect();
+        let others: Vec<_> = self
+            .with_letters_in(id)
+            .filter(|other| *other != name)
+            .map(|other| &self.by_name[other])
+            .collect();
         let mut count = 0;
         for part in parts {
             let offsets = || part.from..part.to;
@@ -225,7 +227,7 @@ impl Queues {
     }
 
     /// The queue whose progress this one is.
-    fn source_of(&self, progress: &GroupName) -> Option<GroupName> {
+    pub(super) fn source_of(&self, progress: &GroupName) -> Option<GroupName> {
         self.redriven_queue(progress).filter(|source| self.progress_of(source).is_some())
     }
 
@@ -278,8 +280,7 @@ impl Queue {
         let mut ids = Vec::from_iter(topics.by_name.get(name).copied());
         ids.extend(topics.ended_with_name(name).take(DELETED_TOPICS_MAX));
 
-        let last_used = self.letters.0.get_min().map(|(on, _)| on.topic);
-        if let Some(renamed) = last_used.filter(|id| !ids.contains(id)) {
+        if let Some(renamed) = self.noted_letter_topic().filter(|id| !ids.contains(id)) {
             ids.push(renamed);
         }
         ids

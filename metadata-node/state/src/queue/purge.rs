@@ -49,10 +49,9 @@ impl Queue {
     fn purge_partition(&mut self, topics: &Topics, holes: &Holes, on: TopicPartition, words: &mut usize) {
         let Some((position, partition)) = self.locate(topics, on) else { return };
         let (all, next) = (Offset::ZERO..Offset::MAX, partition.stable_offset());
-        let scheduled: u64 = self.schedule.within(on, all.clone()).map(|block| block.count()).sum();
         let moved = self.moved.within(on, Offset::ZERO..position.next).map(|(offset, _)| offset);
         let moved: Vec<Range<Offset>> = moved.map(|offset| offset..Offset(offset.0 + 1)).collect();
-        let purged = self.new_messages(holes, on, partition) + scheduled + moved.len() as u64;
+        let purged = self.messages_without_run(holes, on, partition);
         self.cancelled = self.cancelled.saturating_add(purged);
 
         let passed = self.schedule.within(on, all).flat_map(|block| block.ranges(Offset::ZERO));

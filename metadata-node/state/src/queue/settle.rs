@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::holes::count_records;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
@@ -19,6 +20,8 @@ use carnax_rpc::{
 
 use super::check::{at_most, check_range};
 use super::endings::Ending;
+use super::holes::Holes;
+use super::letter_losses::LETTER_PARTITIONS_MAX;
 use super::position::{notice, partition_of};
 use super::run::Run;
 use super::{Queue, Queues};
@@ -31,8 +34,6 @@ use crate::log::topic::Topics;
 const EXPIRED_RUNS_MAX: usize = 1_000;
 /// Runs that one command skips, and runs that it releases for a holder. Further ones are leased again when they are due.
 const UNNAMED_RUNS_MAX: usize = 2_000;
-/// Partitions of its dead-letter topic in which a queue knows its own letters.
-const LETTER_PARTITIONS_MAX: usize = 1_000;
 /// Ranges of dead messages that a queue remembers.
 pub(crate) const DEATHS_MAX: usize = 256;
 
@@ -42,6 +43,8 @@ pub(crate) struct Touched {
     ready: BTreeMap<TopicPartition, Option<Timestamp>>,
     /// The messages that workers have finished.
     pub(crate) acknowledged: Vec<MessageRange>,
+    /// The runs that have ended because they have no records. Empty below level 17.
+    pub(crate) skipped: Vec<MessageRange>,
 }
 
 impl Touched {
@@ -75,6 +78,7 @@ impl Queue {
     pub(crate) fn settle(
         &mut self,
         topics: &Topics,
+        holes: &Holes,
         at: Moment,
         settlements: &[Settlement],
         release: Option<&HeldLeases>,
@@ -90,7 +94,7 @@ impl Queue {
         for (index, settlement) in settlements.iter().enumerate() {
             touched.add(self, topics, settlement.range.on);
             if settlement.action == SettleAction::Skip {
-                skipped += self.skip(topics, at, settlement, runs_max - skipped);
+                skipped += self.skip(topics, holes, at, settlement, runs_max - skipped, &mut touched);
                 continue;
             }
             self.settle_range(at, settlement, &mut touched, &mut |from, to, reason| {
@@ -305,7 +309,7 @@ impl Queue {
     fn add_letters(&mut self, topics: &Topics, at: Moment, slice: &UnitSlice) {
         let on = TopicPartition { topic: slice.topic, partition: slice.partition };
         let Some(partition) = partition_of(topics, on) else { return };
-        if self.letters.0.get_min().is_some_and(|(known, _)| known.topic != on.topic) {
+        if self.noted_letter_topic().is_some_and(|known| known != on.topic) {
             self.letters.0.clear();
         }
         if self.letters.0.len() < LETTER_PARTITIONS_MAX || self.letters.0.contains_key(&on) {
@@ -339,18 +343,44 @@ impl Queue {
     ///
     /// The valid leases of others stay: their holders may have read the records before key compaction removed them.
     /// Returns the number of visited runs.
-    fn skip(&mut self, topics: &Topics, at: Moment, settlement: &Settlement, runs_max: usize) -> usize {
+    fn skip(
+        &mut self,
+        topics: &Topics,
+        holes: &Holes,
+        at: Moment,
+        settlement: &Settlement,
+        runs_max: usize,
+        touched: &mut Touched,
+    ) -> usize {
         let Settlement { range, lease, .. } = settlement;
         let Some((position, partition)) = self.locate(topics, range.on) else { return 0 };
+        let counts = at.level >= FeatureLevel::COUNTED_LOSSES;
+
         if (range.from..range.to).contains(&position.next) {
-            self.set_next(range.on, range.to.min(partition.stable_offset()));
+            let next = range.to.min(partition.stable_offset());
+            if counts {
+                let missing = self.missing_messages(holes, range.on, position.next..next);
+                self.skipped = self.skipped.saturating_add(missing);
+            }
+            self.set_next(range.on, next);
         }
+
         let is_free = |run: &Run| run.lease.is_none() || run.due <= at.time || run.is_held_by(lease);
         let parts: Vec<_> =
             self.runs.parts(*range).take(runs_max).map(|(part, run)| (part, is_free(run))).collect();
         for (part, _) in parts.iter().filter(|(_, is_free)| *is_free) {
-            self.runs.take(*part);
+            let run = self.runs.take(*part);
             self.errors.clear(*part);
+            if !counts || run.is_cancelled() {
+                continue;
+            }
+
+            self.skipped = self.skipped.saturating_add(count_records(holes.of(part.on), part.from..part.to));
+            touched.skipped.push(*part);
+            // The lease has counted these offsets, but its worker gets none of them.
+            if run.dead.is_none() && run.is_held_by(lease) {
+                self.totals.delivered = self.totals.delivered.saturating_sub(part.count());
+            }
         }
         parts.len()
     }
@@ -403,9 +433,22 @@ impl Queues {
         });
         let settlements: Vec<Settlement> = acknowledgements.collect();
         let bitmaps_max = self.get(&unit.queue).map_or(0, |queue| self.bitmaps_max(queue));
+        // The notes cover one topic, so the first letter in a successor gives up those in a deleted or renamed one.
+        let noted = self.get(&unit.queue).ok().and_then(Queue::noted_letter_topic);
+        let changes_topic = slices.iter().any(|slice| Some(slice.topic) != noted);
+        let is_letter = |(_, range): &(_, MessageRange)| {
+            self.by_name[&unit.queue].runs.parts(*range).any(|(_, run)| run.dead.is_some())
+        };
+        let gives_up = at.level >= FeatureLevel::COUNTED_LOSSES
+            && changes_topic
+            && unit.acknowledged.iter().any(is_letter);
+        let given_up = if gives_up { self.count_noted_letters(topics, &unit.queue) } else { 0 };
+
+        let holes = self.holes.clone();
         self.change_known(&unit.queue, |queue| {
+            queue.forgotten = queue.forgotten.saturating_add(given_up);
             let dead_lettered = queue.totals.dead_lettered;
-            let (_, touched) = queue.settle(topics, at, &settlements, None);
+            let (_, touched) = queue.settle(topics, &holes, at, &settlements, None);
             if queue.totals.dead_lettered > dead_lettered && at.level >= FeatureLevel::JOB_ENDINGS {
                 queue.forget_endings_beyond(bitmaps_max);
                 slices.iter().for_each(|slice| queue.add_letters(topics, at, slice));

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use carnax_core::holes::count_records;
 use carnax_core::id::TopicPartition;
 use carnax_core::offset::Offset;
 use carnax_rpc::schedule::ScheduleBlock;
@@ -64,6 +65,17 @@ impl Queue {
         let Some(first) = self.next(on).and_then(|next| Extent::first(partition, next)) else { return 0 };
         let new = first.from..partition.stable_offset();
         holes.records(on, new.clone()).saturating_sub(self.endings.count_cancelled(on, new))
+    }
+
+    /// An upper bound for the messages that end if `next` passes some new offsets without records. Rescheduled ones end when
+    /// they are due.
+    pub(super) fn missing_messages(&self, holes: &Holes, on: TopicPartition, new: Range<Offset>) -> u64 {
+        if new.is_empty() {
+            return 0;
+        }
+        let moved = self.moved.within(on, new.clone()).count() as u64;
+        let withdrawn = self.endings.count_cancelled(on, new.clone()) + moved;
+        count_records(holes.of(on), new).saturating_sub(withdrawn)
     }
 
     fn withdrawn_bits(&self, on: TopicPartition, from: Offset) -> u64 {

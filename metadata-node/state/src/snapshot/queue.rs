@@ -34,6 +34,8 @@ pub(super) type StaleRow = (TopicPartition, Offset);
 /// A message, when its error was reported, and the text.
 pub(super) type ErrorRow = (TopicPartition, Offset, Timestamp, String);
 pub(super) type HolesRow = (TopicPartition, Vec<HoleSpan>);
+/// A partition, and its end at the last growth of its topic.
+pub(super) type GrowthRow = (TopicPartition, Offset);
 /// A partition, and the offset from which all its endings are known.
 pub(super) type EndingsRow = (TopicPartition, Offset);
 pub(super) type BitmapRow = (TopicPartition, Offset, Ending, Bitmap);
@@ -71,6 +73,8 @@ pub(super) struct QueueHead {
     cancelled: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     discarded: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    skipped: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     purges: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -138,6 +142,7 @@ pub(super) fn head(name: &GroupName, queue: &Queue) -> QueueHead {
         forgotten: queue.forgotten,
         cancelled: queue.cancelled,
         discarded: queue.discarded,
+        skipped: queue.skipped,
         purges: queue.sweep.purges,
         floor: queue.floor.clone(),
         turns: queue.turns,
@@ -210,6 +215,7 @@ pub(super) fn add(state: &mut State, head: QueueHead) -> Checked {
     queue.forgotten = head.forgotten;
     queue.cancelled = head.cancelled;
     queue.discarded = head.discarded;
+    queue.skipped = head.skipped;
     queue.sweep.purges = head.purges;
     queue.turns = head.turns;
     queue.bucket = head.bucket;
@@ -303,6 +309,12 @@ pub(super) fn add_holes(state: &mut State, (on, spans): HolesRow) -> Checked {
     let partition = partition_of(&state.topics, on).ok_or("holes in an unknown partition")?;
     require(Holes::are_valid(&spans, partition.end), "invalid holes")?;
     require(state.groups.queues.holes.0.insert(on, spans).is_none(), "the holes of a partition twice")
+}
+
+pub(super) fn add_growth(state: &mut State, (on, end): GrowthRow) -> Checked {
+    let partition = partition_of(&state.topics, on).ok_or("a growth of an unknown partition")?;
+    require(partition.log_start < end && end <= partition.end, "an invalid offset of a growth")?;
+    require(state.groups.queues.grown_at.insert(on, end).is_none(), "the growth of a partition twice")
 }
 
 pub(super) fn add_abandoned_letters(state: &mut State, (on, spans): HolesRow) -> Checked {

@@ -169,6 +169,7 @@ fn droppable(frame: &Frame) -> Option<Droppable> {
         Frame::QueueLetters(_) => ("count of dead letters of queue", Informative, InQueue),
         Frame::Marks(_) | Frame::PastMarks(_) => ("delivery times", Progress, Alone),
         Frame::AbandonedLetters(_) => ("counts of dead letters of former queues", Informative, Alone),
+        Frame::Growth(_) => ("offsets at which topics got more partitions", Informative, Alone),
         Frame::Holes(_) => ("counts of aborted records", Progress, Alone),
         Frame::Producers(_) => ("producers", Progress, Alone),
         Frame::Keys(_) | Frame::OnceKeys(_) => ("idempotency keys", Progress, Alone),

@@ -21,6 +21,8 @@ class Reason(StrEnum):
     DELETION_PROTECTED = "deletion_protected"
     CONFIG_FOLLOWS_MIRROR = "config_follows_mirror"
     DEAD_JOBS = "dead_jobs"
+    ORDERED_JOBS = "ordered_jobs"
+    KEYS_MOVED = "keys_moved"
     REDRIVE_QUEUE = "redrive_queue"
     IDEMPOTENCY_KEY_EXPIRED = "idempotency_key_expired"
     PRODUCER_EXPIRED = "producer_expired"

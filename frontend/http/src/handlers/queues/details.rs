@@ -28,12 +28,15 @@ pub(crate) struct QueueDetails {
     paused: bool,
     /// Dead messages that have no dead letter, but can be listed and redriven.
     kept: u64,
-    /// Dead messages that were removed from `kept` by a limit, retention or a trim, since the creation of the queue.
+    /// Kept messages and dead letters that were removed before a redrive, since the creation of the queue.
     forgotten: u64,
     /// Cancelled and purged messages, since the creation of the queue.
     cancelled: u64,
-    /// Dead messages without a dead letter that were discarded or purged, since the creation of the queue.
+    /// Dead messages and dead letters that were discarded or purged, since the creation of the queue.
     discarded: u64,
+    /// At most this many messages and dead letters were lost to key compaction or an erasure, since the creation of the queue.
+    /// They are counted when a receive or a redrive reaches them.
+    skipped: u64,
     /// Messages whose delivery time has not come.
     scheduled: u64,
     /// How long records have been kept beyond `retention.ms` because their partitions have scheduled messages.
@@ -50,7 +53,8 @@ pub(crate) struct QueueDetails {
     warning: Option<&'static str>,
 }
 
-/// The number of messages in each state in which they can be listed.
+/// The number of messages in each state in which they can be listed. Each is an upper bound, because it includes the records
+/// that key compaction or an erasure has removed until the queue reaches them.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct MessageCounts {
     pub(super) waiting: u64,
@@ -172,6 +176,7 @@ fn response(
         status,
         cancelled: description.cancelled,
         discarded: description.discarded,
+        skipped: description.skipped,
         paused,
         kept,
         forgotten,

@@ -57,7 +57,6 @@ pub(crate) async fn alter(
     }
     let config = units::changes(config);
 
-    // The command would create a missing queue.
     let known = Messages { queues: &services.queues, queue: &queue, caller: &caller }.describe_own().await?;
     let topics: Vec<_> = known.topics.into_iter().map(|topic| topic.name).collect();
     check_config(&with_defaults(&config), &topics, &caller)?;

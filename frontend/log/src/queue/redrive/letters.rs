@@ -117,7 +117,7 @@ impl LetterRedrive<'_> {
             self.commit(progress, joined(sent), records).await?;
         }
         if !skipped.is_empty() {
-            progress.finish(&joined(skipped)).await?;
+            progress.skip(&joined(skipped)).await?;
         }
         Ok(fates)
     }

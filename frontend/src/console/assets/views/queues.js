@@ -157,7 +157,7 @@ function currentCounts(queue) {
  * @param {Queue} queue
  * @returns {HTMLElement}
  */
-function totalCounts({ totals, cancelled, discarded, forgotten }) {
+function totalCounts({ totals, cancelled, discarded, forgotten, skipped }) {
   return definitions([
     ["Acknowledged", namedCount("totals.acknowledged", totals.acknowledged), "Finished by a worker"],
     ["Cancelled", namedCount("totals.cancelled", cancelled), "Singly, or by a purge"],
@@ -165,6 +165,7 @@ function totalCounts({ totals, cancelled, discarded, forgotten }) {
     ["Dead-lettered", namedCount("totals.dead_lettered", totals.dead_lettered), "Copied to the dead-letter topic"],
     ["Expired", namedCount("totals.expired", totals.expired, true), "Unfinished, and removed by retention or a trim"],
     ["Forgotten", namedCount("forgotten", forgotten, true), "Dead, and removed by retention or a limit"],
+    ["Skipped", namedCount("skipped", skipped), "At most this many were removed by key compaction or an erasure"],
   ]);
 }
 

@@ -187,6 +187,11 @@ impl State {
         }
     }
 
+    /// Whether a topic follows a mirror at whose source a group or queue may be active.
+    pub(in crate::apply) fn is_active_at_source(&self, name: &GroupName, topic: TopicId) -> bool {
+        !self.holders(name, Some(&self.mirrors_of([topic].into_iter()))).is_empty()
+    }
+
     /// The mirrors, of those `used` or of all, at whose source a group may be active.
     fn holders(&self, name: &GroupName, used: Option<&BTreeSet<MirrorId>>) -> Vec<MirrorId> {
         let holders = self.mirrors.by_id.values().filter(|mirror| {

@@ -101,6 +101,10 @@ impl State {
     }
 
     fn purge_topic(&mut self, id: TopicId, at: Moment) {
+        if at.level >= FeatureLevel::COUNTED_LOSSES {
+            self.groups.queues.count_purged_topic(&self.topics, id);
+        }
+
         let topic = self.topics.remove(id);
         for PartitionRef { on, partition, .. } in topic.partition_refs(id) {
             self.erasure.trimmed_pages.remove(&on);
@@ -110,6 +114,7 @@ impl State {
             }
         }
         self.erasure.keys.topic_deleted(id);
+        self.erasure.letter_topics.topic_purged(id);
         self.discard_slices(topic.partitions.iter().map(|partition| partition.slices.clone()));
         self.topic_changed(id, &topic.name);
         self.groups.queues.topic_purged(id, &topic.name);

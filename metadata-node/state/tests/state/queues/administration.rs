@@ -7,9 +7,9 @@ use carnax_core::offset::Offset;
 use carnax_metadata_state::restore::{self, GapSegment, NewCluster};
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer, invariant};
 use carnax_rpc::{
-    AlterTopic, ClaimMessages, CommitOffsets, CommittedNow, DeleteQueue, HeartbeatQueue, JoinQueue, LeaseId,
-    LeaveQueue, ListQueues, ListWakeups, OffsetCommit, PutQueue, PutQueueWakeup, PutWakeup, QueueReset,
-    QueueStart, ResetQueue,
+    AlterTopic, ClaimMessages, CommitOffsets, CommittedNow, DeleteQueue, ForcePutQueue, HeartbeatQueue,
+    JoinQueue, LeaseId, LeaveQueue, ListQueues, ListWakeups, OffsetCommit, PutQueue, PutQueueWakeup,
+    PutWakeup, QueueReset, QueueStart, ResetQueue,
 };
 
 use super::{LEASE, Workers, name, on, put, range};
@@ -286,4 +286,16 @@ fn a_claim_of_dead_letters_passes_the_gap_of_a_restore() {
 
     let refused = claim(&mut after_restore(FeatureLevel::V0_5), end..end + 1);
     assert_eq!(code(refused), ErrorCode::TooManyRequests, "the rule of level 14 is frozen");
+}
+
+#[test]
+fn a_change_of_settings_that_follows_the_deletion_creates_no_queue() {
+    let definition = PutQueue { start: None, ..put(None, &[("lease.ms", "5000")]) };
+    let forced = ForcePutQueue { definition: definition.clone() };
+
+    let mut workers = Workers::new(1, &[]);
+    workers.apply(Command::DeleteQueue(DeleteQueue { queue: name() })).unwrap();
+    for command in [Command::PutQueue(definition), Command::ForcePutQueue(forced)] {
+        assert_eq!(code(workers.apply(command)), ErrorCode::QueueNotFound);
+    }
 }

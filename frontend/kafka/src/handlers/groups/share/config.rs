@@ -30,7 +30,7 @@ struct Settings {
 /// The entries of a group that can be changed.
 pub(crate) async fn describe(server: &KafkaServer, group: &str) -> Result<Vec<DescribedConfig>, Refusal> {
     let settings = match group.parse::<GroupName>() {
-        Ok(queue) => Settings::find(server, &queue).await?,
+        Ok(queue) => Settings::find(server, &queue).await?.unwrap_or_default(),
         Err(_) => Settings::default(),
     };
     Ok(settings.describe())
@@ -60,7 +60,9 @@ pub(crate) async fn alter(
     validate_only: bool,
 ) -> Result<(), Refusal> {
     let queue: GroupName = group.parse().map_err(|error| Refusal::new(KafkaError::InvalidGroupId, &error))?;
-    let current = Settings::find(server, &queue).await?;
+    let found = Settings::find(server, &queue).await?;
+    let is_new = found.is_none();
+    let current = found.unwrap_or_default();
     let mut changed = current.clone();
     for change in changes {
         changed
@@ -75,7 +77,8 @@ pub(crate) async fn alter(
         .filter(|name| changed.config.get(*name) != current.config.get(*name))
         .map(|name| (name.to_owned(), changed.config.get(name).cloned()))
         .collect();
-    let start = (changed.start != current.start).then_some(changed.start);
+    // Only a command with a start position creates the queue.
+    let start = (is_new || changed.start != current.start).then_some(changed.start);
     let change = Change::new("queue.put", format_args!("group/{queue}"))
         .with(json!({"start": start, "config": config}));
     let command = PutQueue { queue, topics: None, start, config, token: caller.account().cloned() };
@@ -85,9 +88,9 @@ pub(crate) async fn alter(
 }
 
 impl Settings {
-    async fn find(server: &KafkaServer, queue: &GroupName) -> Result<Self, Refusal> {
+    async fn find(server: &KafkaServer, queue: &GroupName) -> Result<Option<Self>, Refusal> {
         let found = queues::find(server, queue, false).await?;
-        Ok(found.map(|queue| Self { start: queue.start, config: queue.config }).unwrap_or_default())
+        Ok(found.map(|queue| Self { start: queue.start, config: queue.config }))
     }
 
     fn describe(&self) -> Vec<DescribedConfig> {
