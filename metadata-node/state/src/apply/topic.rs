@@ -147,7 +147,8 @@ impl State {
         }
 
         let mut pages = 0;
-        let partition = topic.partition_mut(on.partition).expect("the caller has found the partition");
+        let partition = self.topics.get_mut(on.topic).and_then(|topic| topic.partition_mut(on.partition));
+        let partition = partition.expect("the caller has found the partition");
         let dropped = partition.trim(before, &mut |page| {
             pages += 1;
             self.dead_pages.add(page, on, at, true);
