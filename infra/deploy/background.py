@@ -66,4 +66,7 @@ def identity_of(pid: int) -> str | None:
     except (FileNotFoundError, ProcessLookupError):
         return None
     boot, start_time = Path("/proc/sys/kernel/random/boot_id").read_text().strip(), fields[18]
-    return None if state == "Z" else f"{boot}/{start_time}"
+
+    # The main thread can end before the others, which keep the ports open until they have ended too.
+    has_exited = state == "Z" and fields[16] == "1"
+    return None if has_exited else f"{boot}/{start_time}"

@@ -133,9 +133,11 @@ class Replacement(unittest.TestCase):
             upgrade.check_rolling_upgrade(self.carnax, self.target)
 
         def is_raised() -> bool:
-            with contextlib.suppress(Failure):
+            try:
                 return bool(self.carnax.json("cluster", "upgrade"))
-            return False
+            except Failure as failure:
+                # The wait retries this kind of error, and reports the last one.
+                raise OSError(failure) from failure
 
         wait_for("the feature level of the previous release", is_raised)
         upgrade.check_rolling_upgrade(self.carnax, self.target)

@@ -55,6 +55,7 @@ def test_localstack() -> None:
     """Follows the serverless tutorial, which deploys to LocalStack without Docker, and tests the rest of carnax-deploy."""
     run("infra/deploy/test_deploy.py", PROGRAMS)
     run("infra/deploy/test_steps.py")
+    run("infra/deploy/test_background.py")
     run("infra/deploy/test_refusals.py")
     run("infra/deploy/test_rights.py")
     run("infra/deploy/test_trial.py", PROGRAMS)
