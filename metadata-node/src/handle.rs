@@ -235,7 +235,7 @@ impl Handle {
         self.0.admin_token_pending.store(false, Ordering::Release);
     }
 
-    fn incarnation(&self) -> Incarnation {
+    pub(crate) fn incarnation(&self) -> Incarnation {
         self.0.parts.incarnation
     }
 
