@@ -63,7 +63,7 @@ impl<'a> Progress<'a> {
 
     /// Creates the queue, or moves it to a new dead-letter topic.
     pub(super) async fn put(&self, topic: &TopicName) -> Result<(), Problem> {
-        let Self { queue, client, caller } = self;
+        let Self { queue, client, caller, .. } = self;
         if self.has_topic(topic).await? {
             return Ok(());
         }
