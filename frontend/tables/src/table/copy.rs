@@ -70,8 +70,9 @@ impl<'a> RowReader<'a> {
         }
         let (Some((key, file)), Some(index)) = (&self.file, self.groups.next()) else { return Ok(None) };
         let mut rows = compute(|| file.rows(index)).map_err(|error| damaged(key, error))?;
-        let is_deleted =
-            |row: &mut StoredRow| self.plan.is_expired(row.id()) || self.positions.contains(row.id());
+        let is_deleted = |row: &mut StoredRow| {
+            self.plan.is_expired((row.partition, row.offset)) || self.positions.contains(row.id())
+        };
         let deleted = compute(|| rows.extract_if(.., is_deleted).collect());
         Ok(Some(RowGroup { key, file, index, rows, deleted }))
     }
