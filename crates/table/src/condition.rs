@@ -22,7 +22,7 @@ impl Table {
     /// The reasons why the table may differ from its source, the most important first. `pins` are its `table.types`.
     pub fn doubts(&self, topic: &str, pins: &[Pin]) -> Vec<Doubt> {
         let mut doubts = self.change_doubts(topic);
-        doubts.extend(self.has_shared_keys().then(|| shared_keys(topic)));
+        doubts.extend(self.key_doubt(topic));
         doubts.extend(self.value_doubts(topic, pins));
         doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
         doubts
@@ -60,6 +60,11 @@ impl Table {
     /// Whether a key is or may be in several partitions, so that its rows may be stale or duplicates.
     pub fn has_shared_keys(&self) -> bool {
         self.placement() == Some(Placement::Shared)
+    }
+
+    /// The doubt about [shared keys](Self::has_shared_keys), with which queries are refused.
+    pub fn key_doubt(&self, topic: &str) -> Option<Doubt> {
+        self.has_shared_keys().then(|| shared_keys(topic))
     }
 
     /// Returns this table without its doubts about keys. Only its owner knows the lengths of the keys whose rows may be gone,

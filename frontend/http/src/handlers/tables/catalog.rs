@@ -131,6 +131,11 @@ pub(crate) async fn load(
     let loaded = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await;
     let (plan, version) = loaded.map_err(as_refusal)?;
     let table = tables.files.metadata(plan.table.id, version).await?;
+    if let Some(doubt) = table.key_doubt(topic.name.as_str()) {
+        let detail = format!("rows of table {} in doubt: {}; {}", topic.name, doubt.message, doubt.repair);
+        return Err(Problem::new(ErrorCode::Conflict, detail).into());
+    }
+
     let location = tables.url(&metadata_key(plan.table.id, version));
     let config = signing::properties(&headers, &topic.name, &location);
     let mut body = json!({"metadata-location": location, "config": config});

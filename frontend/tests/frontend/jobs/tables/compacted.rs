@@ -6,7 +6,7 @@ use std::time::Duration;
 use carnax_object_store::{Fault, ObjectStore, Verb};
 use serde_json::json;
 
-use super::reader::{
+use super::reader::{exported_numbers, 
     append, column, configure, describe, get, load, numbers, put, rows, start_with_table, stored_numbers,
     sweep, trim, work_after,
 };
@@ -215,10 +215,10 @@ async fn similar_keys_of_different_partitions_have_their_own_rows() {
     let frontend = start_with_table(json!({"cleanup.policy": "compact"})).await;
     put_similar_keys(&frontend, 0, 0).await;
     put_similar_keys(&frontend, 1, 0).await;
-    assert_eq!(numbers(&frontend).await, Vec::from_iter(0..200));
+    assert_eq!(exported_numbers(&frontend).await, Vec::from_iter(0..200));
+    frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
     put_similar_keys(&frontend, 0, 200).await;
     assert_eq!(numbers(&frontend).await, Vec::from_iter(100..300));
-    assert_eq!(describe(&frontend).await["condition"]["causes"][0]["kind"], "shared_keys");
 
     configure(&frontend, "table.mode", "off").await;
     put(&frontend, "10001", None).await;

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::compacted::put_similar_keys;
 use super::erasing;
 use super::reader::{
-    LOAD, configure, describe, load, numbers, put, stored_files, stored_numbers, sweep, work_after,
+    LOAD, configure, describe, exported_numbers, load, numbers, put, stored_files, stored_numbers, sweep, work_after,
 };
 use super::sample::Sample;
 use super::standalone::{rows_at, stored};
@@ -124,7 +124,7 @@ async fn a_table_with_seeded_hashes_goes_on_and_is_uncertain_until_its_rebuild()
 
         for added in [200, 400] {
             put_similar_keys(&frontend, 0, added).await;
-            assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(added..added + 100)));
+            assert_eq!(exported_numbers(&frontend).await, Vec::from_iter((100..200).chain(added..added + 100)));
             work_after(&frontend, Duration::ZERO).await;
             assert_eq!(describe(&frontend).await["condition"]["state"], "uncertain", "{version}");
         }
@@ -132,7 +132,7 @@ async fn a_table_with_seeded_hashes_goes_on_and_is_uncertain_until_its_rebuild()
         assert_eq!(json!([listed["state"], listed["needs_repair"]]), json!(["uncertain", true]));
 
         assert!(frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.status.is_success());
-        assert_eq!(numbers(&frontend).await, Vec::from_iter((100..200).chain(400..500)));
+        assert_eq!(exported_numbers(&frontend).await, Vec::from_iter((100..200).chain(400..500)));
         // Both partitions have the same keys.
         let causes = describe(&frontend).await["condition"]["causes"].take();
         assert_eq!(json!([causes[0]["kind"], causes[1]]), json!(["shared_keys", null]), "{version}");

@@ -93,12 +93,24 @@ fn key(url: &str) -> String {
 /// Loads the table, and returns the keys of all files that a reader needs.
 pub async fn load(frontend: &Frontend) -> BTreeSet<String> {
     let loaded = frontend.get(LOAD).await.ok();
-    let metadata = key(loaded["metadata-location"].as_str().unwrap());
+    let files = files_at(frontend, &loaded["metadata-location"]).await;
+    let snapshot = loaded["metadata"]["snapshots"].as_array().unwrap().last().unwrap();
+    assert!(files.contains(&key(snapshot["manifest-list"].as_str().unwrap())));
+    files
+}
+
+/// Exports the table, and returns the column `n` as a reader of its metadata file gets it, also if the catalog refuses it.
+pub async fn exported_numbers(frontend: &Frontend) -> Vec<i64> {
+    frontend.get(LOAD).await;
+    let files = files_at(frontend, &describe(frontend).await["metadata_location"]).await;
+    sorted_numbers(&rows_in(frontend, &files).await)
+}
+
+async fn files_at(frontend: &Frontend, metadata_location: &Value) -> BTreeSet<String> {
+    let metadata = key(metadata_location.as_str().unwrap());
     let table = Table::parse(&get(frontend, &metadata).await).unwrap();
     let in_folder = |path: String| key(&format!("{}/{path}", table.location()));
     let list = in_folder(table.manifest_list().unwrap());
-    let snapshot = loaded["metadata"]["snapshots"].as_array().unwrap().last().unwrap();
-    assert_eq!(key(snapshot["manifest-list"].as_str().unwrap()), list);
     let manifests = carnax_table::listed_manifests(&get(frontend, &list).await).unwrap();
     let mut files = BTreeSet::from([metadata, list]);
     for manifest in manifests.into_iter().map(in_folder) {
@@ -144,7 +156,11 @@ pub fn column(rows: &[Value], name: &str) -> Value {
 
 /// The column `n`, in ascending order.
 pub async fn numbers(frontend: &Frontend) -> Vec<i64> {
-    let mut numbers: Vec<_> = rows(frontend).await.iter().map(|row| row["n"].as_i64().unwrap()).collect();
+    sorted_numbers(&rows(frontend).await)
+}
+
+fn sorted_numbers(rows: &[Value]) -> Vec<i64> {
+    let mut numbers: Vec<_> = rows.iter().map(|row| row["n"].as_i64().unwrap()).collect();
     numbers.sort_unstable();
     numbers
 }

@@ -1,4 +1,4 @@
-//! Goal: if a key is in several partitions, reads by key and its table are right, refuse or are uncertain, also after key
+//! Goal: if a key is in several partitions, reads by key and its table are right or refuse, also after key
 //! compaction and trims. Each refusal has a way out, and keys that stay in one partition lose their tombstones.
 //! Method: appends to chosen partitions of a compacted topic with a table, added partitions, and workers.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 use carnax_core::partitioner::partition_of;
 use serde_json::{Value, json};
 
-use super::reader::{append, describe, load, numbers, start_with_table, work_after};
+use super::reader::{LOAD, append, describe, load, numbers, start_with_table, work_after};
 use crate::frontend::support::Frontend;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -35,7 +35,7 @@ async fn compact(frontend: &Frontend) {
         for partition in 0..2 {
             put(frontend, partition, &format!("last-{partition}"), Some(0)).await;
         }
-        load(frontend).await;
+        frontend.get(LOAD).await;
         work_after(frontend, HOUR).await;
     }
 }
@@ -46,10 +46,16 @@ async fn tombstones(frontend: &Frontend, partition: u32) -> Vec<Value> {
     deleted.map(|record| record["key"].clone()).collect()
 }
 
-/// The state of the table after an export, and its first cause.
+/// The state of the table after an export, and its first cause. Only a complete table is served.
 async fn condition(frontend: &Frontend) -> Value {
-    load(frontend).await;
+    let loaded = frontend.get(LOAD).await;
     let condition = describe(frontend).await["condition"].take();
+    if condition["state"] == "complete" {
+        loaded.ok();
+    } else {
+        let error = loaded.json()["error"].take();
+        assert!(error["code"] == 409 && error["message"].to_string().contains("--accept"), "{error}");
+    }
     json!([condition["state"], condition["causes"][0]["kind"]])
 }
 
