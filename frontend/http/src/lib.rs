@@ -6,8 +6,8 @@
 mod actions;
 mod api;
 mod append_timing;
-pub mod backup;
-mod body;
+mod backup;
+pub mod body;
 mod body_buffer;
 mod confluent;
 mod content_coding;
