@@ -10,7 +10,8 @@ use carnax_metadata_state::archive::{HEADER_BYTES, Header};
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 
 /// The folders within that of an incarnation.
-pub(crate) const FOLDERS: [&str; 6] = ["archive", "manifests", "merged", "segments", "snapshot-parts", "snapshots"];
+pub(crate) const FOLDERS: [&str; 6] =
+    ["archive", "manifests", "merged", "segments", "snapshot-parts", "snapshots"];
 /// The most folders that are searched. Each costs a request, and a shared bucket can have many.
 const FOLDERS_MAX: usize = 1_000;
 /// The objects of each kind that are tried, in case some are damaged.

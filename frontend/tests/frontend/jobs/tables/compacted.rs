@@ -6,9 +6,9 @@ use std::time::Duration;
 use carnax_object_store::{Fault, ObjectStore, Verb};
 use serde_json::json;
 
-use super::reader::{exported_numbers, 
-    append, column, configure, describe, get, load, numbers, put, rows, start_with_table, stored_numbers,
-    sweep, trim, work_after,
+use super::reader::{
+    append, column, configure, describe, exported_numbers, get, load, numbers, put, rows, start_with_table,
+    stored_numbers, sweep, trim, work_after,
 };
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::{Frontend, wait_until};

@@ -7,7 +7,8 @@ use serde_json::json;
 use super::compacted::put_similar_keys;
 use super::erasing;
 use super::reader::{
-    LOAD, configure, describe, exported_numbers, load, numbers, put, stored_files, stored_numbers, sweep, work_after,
+    LOAD, configure, describe, exported_numbers, load, numbers, put, stored_files, stored_numbers, sweep,
+    work_after,
 };
 use super::sample::Sample;
 use super::standalone::{rows_at, stored};
@@ -124,7 +125,10 @@ async fn a_table_with_seeded_hashes_goes_on_and_is_uncertain_until_its_rebuild()
 
         for added in [200, 400] {
             put_similar_keys(&frontend, 0, added).await;
-            assert_eq!(exported_numbers(&frontend).await, Vec::from_iter((100..200).chain(added..added + 100)));
+            assert_eq!(
+                exported_numbers(&frontend).await,
+                Vec::from_iter((100..200).chain(added..added + 100))
+            );
             work_after(&frontend, Duration::ZERO).await;
             assert_eq!(describe(&frontend).await["condition"]["state"], "uncertain", "{version}");
         }
