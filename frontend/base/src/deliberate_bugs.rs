@@ -19,6 +19,8 @@ pub enum DeliberateBug {
     TakeUnknownForFailure,
     /// Key compaction removes some records that are the newest of their keys.
     CompactionLosesNewest,
+    /// Key compaction removes a tombstone although another partition has a value of its key.
+    TombstonesIgnoreStrays,
     /// An offset commit is applied after its Kafka client has closed the connection, over a newer one.
     ApplyAbandonedCommit,
     /// The commit feed stays on a metadata node that is isolated from the others.

@@ -159,6 +159,7 @@ impl Compaction<'_> {
     ) -> Result<Option<Survey<'r>>, MaintenanceError> {
         let Maintenance { entropy, bugs, .. } = self.maintenance;
         let mut survey = Survey::new(round, entropy.next_u64(), key_bytes);
+        survey.ignores_strays = bugs.makes(DeliberateBug::TombstonesIgnoreStrays);
         survey.loses_newest = bugs.makes(DeliberateBug::CompactionLosesNewest);
         while let Some(slices) = survey.next_slices() {
             let sources = match loaded {

@@ -23,13 +23,17 @@ mod tables;
 mod user;
 
 use std::rc::Rc;
+use std::time::Duration;
 
 pub(crate) use self::cluster::Cluster;
 use self::model::{DAY, EVENTS, JOBS, PROFILES};
 use self::user::User;
 use crate::hosts::HostResult;
 use crate::scenario::conservation::Conservation;
+use crate::world;
 
+/// Longer than retention and its wait for jobs together.
+const DURATION_MIN: Duration = Duration::from_hours(15 * 24);
 /// Each step of the cleanup may wait for the one before it, so one long period would not be enough.
 const FINAL_IDLE_PERIODS: usize = 3;
 
@@ -59,7 +63,9 @@ async fn run_rounds(user: &mut User) -> anyhow::Result<()> {
     user.create_queue().await?;
 
     let operations = operations(&user.plan);
-    for _ in 0..user.plan.rounds {
+    let end = world::wall().saturating_add(DURATION_MIN);
+    let rounds = user.plan.rounds;
+    for _ in (0..).take_while(|round| *round < rounds || world::wall() < end) {
         for _ in 0..2 + user.random.below(6) {
             let operation = user.random.pick(&operations);
             tracing::info!(?operation, "next operation");
@@ -88,8 +94,8 @@ async fn run_rounds(user: &mut User) -> anyhow::Result<()> {
 fn operations(plan: &Conservation) -> Vec<Operation> {
     let weights = [
         (Operation::Append(EVENTS), plan.events.is_some(), 4),
-        (Operation::CommitOffsets, plan.events.is_some(), 3),
-        (Operation::DeleteGroup, plan.events.is_some(), 1),
+        (Operation::CommitOffsets, plan.has_groups, 3),
+        (Operation::DeleteGroup, plan.has_groups, 1),
         (Operation::Append(PROFILES), plan.profiles.is_some(), 5),
         (Operation::DeleteKeys, plan.profiles.is_some(), 3),
         (Operation::Append(JOBS), plan.queue.is_some(), 4),

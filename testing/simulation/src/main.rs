@@ -69,9 +69,10 @@ struct Arguments {
     failures: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 48] = [
+const BUGS: [(&str, Bug); 49] = [
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
     ("compaction-loses-newest", Bug::Frontend(FrontendBug::CompactionLosesNewest)),
+    ("tombstones-ignore-strays", Bug::Frontend(FrontendBug::TombstonesIgnoreStrays)),
     ("forget-duplicates", Bug::State(StateBug::ForgetDuplicates)),
     ("skip-from-check", Bug::State(StateBug::SkipFromCheck)),
     ("give-before-release", Bug::State(StateBug::GiveBeforeRelease)),

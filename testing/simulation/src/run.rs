@@ -78,7 +78,7 @@ pub fn run(seed: u64, bug: Option<Bug>, holds_level: bool) -> anyhow::Result<Ver
         None => None,
     };
     if let Some(plan) = Conservation::draw(seed) {
-        return conservation::run(&plan, holds_level);
+        return conservation::run(&plan, frontend_bug, holds_level);
     }
     anyhow::ensure!(!holds_level, "seed {seed} cannot hold its level: it is no conservation seed");
     if let Some(plan) = Failover::draw(seed) {

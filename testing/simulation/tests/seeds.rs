@@ -6,6 +6,8 @@
 
 #[path = "seeds/bugs.rs"]
 mod bugs;
+#[path = "seeds/conservation.rs"]
+mod conservation;
 #[path = "seeds/failover.rs"]
 mod failover;
 

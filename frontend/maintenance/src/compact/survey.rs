@@ -38,6 +38,8 @@ pub(super) struct Survey<'a> {
     pub(super) expired: Vec<ExpiredTombstone>,
     /// A deliberate bug.
     pub(super) loses_newest: bool,
+    /// Another deliberate bug.
+    pub(super) ignores_strays: bool,
 }
 
 /// The result of a survey.
@@ -65,6 +67,7 @@ impl<'a> Survey<'a> {
             tombstones: 0,
             expired: Vec::new(),
             loses_newest: false,
+            ignores_strays: false,
         }
     }
 
@@ -208,7 +211,7 @@ impl<'a> Survey<'a> {
 
         let is_tombstone = record.value.is_none();
         let is_expired = is_tombstone && offset < self.round.tombstones_until;
-        if self.keys.contains(key) || is_expired && self.round.search.is_none() {
+        if self.keys.contains(key) || is_expired && (self.round.search.is_none() || self.ignores_strays) {
             self.removals.remove(number);
         } else if let Some(search) = self.round.search.as_ref().filter(|_| is_expired) {
             let partition = self.round.on.partition;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_frontend::deliberate_bugs::DeliberateBugs;
+use carnax_frontend::deliberate_bugs::{DeliberateBug, DeliberateBugs};
 use carnax_metadata_node::{BackupMode, BackupSettings, Disk, MemoryNodeDisk, RestoreComponents, Restored};
 use carnax_metadata_state::FeatureLevel;
 use carnax_object_store::{MemoryStore, ObjectStore};
@@ -36,6 +36,7 @@ pub(crate) struct Cluster {
     pub(crate) steps: RefCell<Vec<Step>>,
     /// The objects of the bucket with their contents, and the counts of events.
     pub(crate) recorder: Recorder,
+    bugs: DeliberateBugs,
     /// Whether the nodes stay at the feature level of the previous release.
     holds_level: bool,
     disks: RefCell<[MemoryNodeDisk; 3]>,
@@ -44,7 +45,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(plan: &Conservation, holds_level: bool) -> Self {
+    pub(crate) fn new(plan: &Conservation, bug: Option<DeliberateBug>, holds_level: bool) -> Self {
         let recorder = Recorder::default();
         let bucket = RecordingStore {
             inner: Arc::new(MemoryStore::new()),
@@ -57,6 +58,7 @@ impl Cluster {
             nodes: &NODES[..plan.nodes],
             steps: RefCell::default(),
             recorder,
+            bugs: bug.map_or_else(DeliberateBugs::default, DeliberateBugs::only),
             holds_level,
             disks: RefCell::default(),
             bucket: Arc::new(bucket),
@@ -96,7 +98,7 @@ impl Cluster {
         settings.tls = plaintext();
         // The default depends on the machine.
         settings.merge_workers = Some(1);
-        settings.deliberate_bugs = DeliberateBugs::default().with_job_pause_max(JOB_PAUSE_MAX);
+        settings.deliberate_bugs = self.bugs.with_job_pause_max(JOB_PAUSE_MAX);
 
         let components = carnax_frontend::Components {
             clock: Arc::new(SimulatedClock::default()),

@@ -4,7 +4,7 @@ use anyhow::{bail, ensure};
 use serde_json::{Value as Json, json};
 
 use super::api::{self, Deadline};
-use super::model::{Erasure, JOBS, JobState, KEYS, LETTERS, QUEUE, Removal};
+use super::model::{Erasure, JOBS, JobState, LETTERS, QUEUE, Removal};
 use super::user::User;
 use crate::http::Call;
 
@@ -13,7 +13,7 @@ impl User {
     pub(super) async fn erase_key(&mut self) -> anyhow::Result<()> {
         let topics: Vec<_> = self.model.topic_names().into_iter().filter(|name| *name != LETTERS).collect();
         let topic = self.random.pick(&topics);
-        let key = self.random.pick(&KEYS);
+        let key = self.draw_used_key(topic);
         // Earlier removals need their reasons, which the erased records may be.
         self.check_log(topic).await?;
         self.check_jobs().await?;

@@ -7,9 +7,10 @@ use futures::future::try_join3;
 use serde_json::Value as Json;
 
 use super::api;
-use super::model::{JOBS, JobState, LETTERS, QUEUE, RETENTION, RETENTION_WAIT, Removal};
+use super::model::{DAY, JOBS, JobState, LETTERS, QUEUE, RETENTION, RETENTION_WAIT, Removal};
 use super::user::User;
 use crate::history::Value;
+use crate::world;
 
 /// The description of the queue, and its lists at that time.
 struct Lists {
@@ -94,9 +95,13 @@ impl User {
             let state = self.model.jobs[&job].state;
             let (topic, record) = self.model.record_of_job(job);
             let age = record.age();
+            // Retention waits for a kept job only for a day after its death.
+            let is_kept = state == JobState::Dead && !self.model.has_topic(LETTERS);
+            let has_waited = age >= RETENTION + RETENTION_WAIT
+                || (is_kept && world::wall().since(self.model.jobs[&job].settled) >= DAY);
             let loss = match record.removal {
                 Some(_) if topic.is_replaced(record) && age >= RETENTION_WAIT => JobState::Skipped,
-                Some(Removal::Expired) if age >= RETENTION + RETENTION_WAIT => JobState::Expired,
+                Some(Removal::Expired) if has_waited => JobState::Expired,
                 Some(Removal::Trimmed) => JobState::Expired,
                 _ => bail!("job lost: {state:?} job {job} is gone after {age:?}: {record:?}"),
             };

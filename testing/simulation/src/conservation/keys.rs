@@ -23,8 +23,12 @@ enum Read {
 impl User {
     /// Reads all keys of the compacted topic, and one of each other topic.
     pub(super) async fn check_keys(&mut self, topic: &'static str) -> anyhow::Result<()> {
-        let one = [self.random.pick(&KEYS)];
-        let keys = if topic == PROFILES { KEYS.as_slice() } else { &one };
+        let mut keys = vec![self.draw_used_key(topic)];
+        if topic == PROFILES {
+            let records = &self.model.topics[topic].records;
+            keys = KEYS.into_iter().filter(|key| records.iter().any(|record| record.key == *key)).collect();
+        }
+
         let reads = if self.random.chance(300) {
             let client = clients::client(&FRONTENDS[..1], self.random.next())?;
             try_join_all(keys.iter().map(|key| read_with_sdk(&client, topic, key))).await?
@@ -82,7 +86,7 @@ async fn read_with_sdk(client: &carnax::Client, topic: &str, key: &str) -> anyho
             let value = record.and_then(|record| record.value).map(|text| api::decode_value(&text));
             Ok(Read::Newest(value.transpose()?))
         }
-        Err(error) if error.is(ErrorCode::StaleRouting) => Ok(Read::Refused),
+        Err(error) if error.is(ErrorCode::StaleRouting) || error.is(ErrorCode::Conflict) => Ok(Read::Refused),
         Err(error) => bail!("refused: the read of key {key} of {topic}: {error}"),
     }
 }

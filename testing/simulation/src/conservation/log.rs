@@ -18,6 +18,8 @@ use crate::http::Call;
 use crate::world;
 
 const PARTITIONS_MAX: u32 = 5;
+const KEYS_IN_USE: usize = 3;
+const RECORDS_PER_NEW_KEY: usize = 10;
 /// Within the default of `message.timestamp.after.max.ms`.
 const AHEAD: Duration = Duration::from_mins(50);
 
@@ -64,7 +66,7 @@ impl User {
         let mut records = Vec::new();
         let mut body = Vec::new();
         for value in values {
-            let key = self.random.pick(&KEYS);
+            let key = self.draw_key(topic, value.is_none());
             let mut json = json!({"key": key, "value": value.map(api::encode_value)});
             let mut partition = partition_of(key.as_bytes(), partitions).0;
             if uses_crc32 {
@@ -105,6 +107,13 @@ impl User {
             self.count("records appended");
         }
         Ok(())
+    }
+
+    /// The keys in use change with time, and tombstones go to the older ones, so that a deleted key stays deleted for days.
+    fn draw_key(&mut self, topic: &str, is_deleted: bool) -> &'static str {
+        let first = self.model.topics[topic].records.len() / RECORDS_PER_NEW_KEY;
+        let newer = usize::from(!is_deleted);
+        KEYS[(first + newer + self.random.index(KEYS_IN_USE)) % KEYS.len()]
     }
 
     /// Only a queue with `order=key` and unfinished jobs may prevent it.

@@ -14,7 +14,7 @@ pub(super) const PROFILES: &str = "profiles";
 pub(super) const JOBS: &str = "jobs";
 pub(super) const LETTERS: &str = "letters";
 pub(super) const QUEUE: &str = "work";
-pub(super) const KEYS: [&str; 5] = ["ada", "bob", "cy", "dan", "eve"];
+pub(super) const KEYS: [&str; 8] = ["ada", "bob", "cy", "dan", "eve", "fay", "gus", "hal"];
 
 pub(super) const DAY: Duration = Duration::from_hours(24);
 /// The defaults are copied from the manual, so that a shorter one in the product is a finding.
@@ -70,8 +70,8 @@ pub(super) enum Removal {
     Erased,
 }
 
-/// The offsets of a group in the topic of events, by partition.
-pub(super) type Group = BTreeMap<u32, Commit>;
+/// The offsets of a group, by topic and partition.
+pub(super) type Group = BTreeMap<(&'static str, u32), Commit>;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Commit {
@@ -85,6 +85,8 @@ pub(super) struct Job {
     pub(super) state: JobState,
     /// Known after its first delivery.
     pub(super) id: Option<String>,
+    /// When it was last settled, which is its death if it is dead.
+    pub(super) settled: Timestamp,
     pub(super) is_redriven: bool,
     pub(super) is_erased: bool,
 }
@@ -188,7 +190,14 @@ impl Topic {
 
 impl Job {
     pub(super) fn new(key: &'static str) -> Self {
-        Self { key, state: JobState::Unfinished, id: None, is_redriven: false, is_erased: false }
+        Self {
+            key,
+            state: JobState::Unfinished,
+            id: None,
+            settled: Timestamp::EPOCH,
+            is_redriven: false,
+            is_erased: false,
+        }
     }
 }
 

@@ -62,12 +62,15 @@ impl User {
 
         let dead: Vec<_> = self.model.jobs_in(JobState::Dead).into_iter().collect();
         let mut redriven = dead.clone();
+        // The report may include kept jobs whose records are gone.
+        let mut surplus_max = self.model.jobs_in(JobState::Skipped).len();
         if self.model.has_topic(LETTERS) {
             redriven = self.add_copies(JOBS, sent).await?;
             redriven.sort_unstable();
+            surplus_max = 0;
         }
         ensure!(
-            redriven == dead && reported == dead.len(),
+            redriven == dead && (dead.len()..=dead.len() + surplus_max).contains(&reported),
             "wrong redrive: it reports {reported} jobs, and has sent {redriven:?} of {dead:?}"
         );
 
@@ -98,7 +101,11 @@ impl User {
     }
 
     async fn settle(&mut self, job: Value, message: &Json) -> anyhow::Result<()> {
-        self.model.jobs.get_mut(&job).context("unknown job")?.id = message["id"].as_str().map(str::to_owned);
+        let sent = world::wall();
+        let known = self.model.jobs.get_mut(&job).context("unknown job")?;
+        known.id = message["id"].as_str().map(str::to_owned);
+        known.settled = sent;
+
         let is_last = api::number::<u64>(message, "deliveries")? >= DELIVERIES_MAX;
         let failure = json!([{"receipt": message["receipt"], "error": format!("job {job} has failed")}]);
         let (request, state) = match self.random.below(if is_last { 8 } else { 10 }) {
@@ -108,7 +115,6 @@ impl User {
             _ => return Ok(()),
         };
 
-        let sent = world::wall();
         let response = api::post(format!("/v1/queues/{QUEUE}/settle"), request).await?;
         if response["results"][0]["result"] != "done" {
             self.count("leases lost");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 
 use super::api::{self, Deadline};
 use super::model::{KEYS, Record, Removal, Topic};
@@ -14,7 +14,7 @@ use crate::scenario::FRONTENDS;
 type Positions = BTreeSet<(u32, u64)>;
 
 impl User {
-    /// A table has the right rows. Only one with a key in several partitions may say instead that it is not complete.
+    /// A table has the right rows. Only one with a key in several partitions may refuse queries instead.
     pub(super) async fn check_table(&self, name: &'static str) -> anyhow::Result<()> {
         let topic = &self.model.topics[name];
         if topic.plan.table.is_none() {
@@ -30,11 +30,7 @@ impl User {
         }
 
         for key in KEYS {
-            let Err(finding) = judge_rows(topic, key, &rows) else { continue };
-            if !is_ambiguous(topic, key) || is_complete(name).await? {
-                return Err(finding.context(format!("wrong table {name}")));
-            }
-            self.count("keys of incomplete tables");
+            judge_rows(topic, key, &rows).with_context(|| format!("wrong table {name}"))?;
         }
         self.count("tables read");
         Ok(())

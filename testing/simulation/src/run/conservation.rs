@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use carnax_frontend::deliberate_bugs::DeliberateBug;
 use carnax_metadata_state::invariant;
 use turmoil::Sim;
 
@@ -19,7 +20,11 @@ const DURATION_MAX: Duration = Duration::from_secs(1_800);
 /// The states are small, but the seeds must be cheap.
 const INVARIANT_INTERVAL: u64 = 20;
 
-pub(super) fn run(plan: &Conservation, holds_level: bool) -> anyhow::Result<Verdict> {
+pub(super) fn run(
+    plan: &Conservation,
+    bug: Option<DeliberateBug>,
+    holds_level: bool,
+) -> anyhow::Result<Verdict> {
     seed_elections(plan.seed)?;
     invariant::watch(INVARIANT_INTERVAL);
     let mut sim = turmoil::Builder::new()
@@ -32,7 +37,7 @@ pub(super) fn run(plan: &Conservation, holds_level: bool) -> anyhow::Result<Verd
         .enable_random_order()
         .build();
 
-    let cluster = Rc::new(Cluster::new(plan, holds_level));
+    let cluster = Rc::new(Cluster::new(plan, bug, holds_level));
     for (index, name) in cluster.nodes.iter().enumerate() {
         let cluster = Rc::clone(&cluster);
         sim.host(*name, move || Rc::clone(&cluster).run_node(index));

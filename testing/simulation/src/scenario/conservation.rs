@@ -14,9 +14,9 @@ const CONSERVATION_SEEDS: Range<u64> = 41_000_000..42_000_000;
 pub(crate) struct Conservation {
     pub(crate) seed: u64,
     pub(crate) nodes: usize,
-    /// Each round has a few operations, an idle period and a check.
+    /// The smallest number of rounds. Each one has a few operations, an idle period and a check.
     pub(crate) rounds: u64,
-    /// A topic that groups read.
+    /// A topic with the default retention.
     pub(crate) events: Option<TopicPlan>,
     /// A compacted topic with tombstones.
     pub(crate) profiles: Option<TopicPlan>,
@@ -31,6 +31,8 @@ pub(crate) struct Conservation {
     pub(crate) has_restores: bool,
     /// Whether months pass at the end, after which retention must have removed everything.
     pub(crate) awaits_expiry: bool,
+    /// Whether groups commit offsets in any of the topics.
+    pub(crate) has_groups: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -85,6 +87,7 @@ impl Conservation {
             has_trims: random.chance(300),
             has_restores: random.chance(300),
             awaits_expiry: random.chance(200),
+            has_groups: random.chance(500),
         })
     }
 }

@@ -33,7 +33,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 51] = [
+const BUGS: [Bug; 52] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -74,6 +74,10 @@ const BUGS: [Bug; 51] = [
     bug("merge-twice", "the state", 7_000_007),
     bug("deletes-one-grace-early", "P8", 2_000_046),
     bug("compaction-loses-newest", "P", 2_000_006),
+    Bug {
+        first_seed: 41_005_225,
+        ..bug_with("tombstones-ignore-strays", "conservation: old value returned", "conservation")
+    },
     // In transactions.
     bug_in_pipeline("read-past-stable", "isolation", 13_000_000),
     bug_in_pipeline("ignore-transaction-number", "transactions", 13_000_026),
