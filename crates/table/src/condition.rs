@@ -97,9 +97,9 @@ fn shared_keys(topic: &str) -> Doubt {
                   after its deletion; partitions were added, or producers assign keys in different ways"
             .to_owned(),
         repair: format!(
-            "let all producers use one partitioner, delete each key in its other partitions with the header \
-             carnax-moved-to, and run `carnax table rebuild {topic}`; if one row per key and partition is right, run \
-             `carnax table repair {topic} --accept` instead"
+            "let all producers use the partitioner murmur2, delete each key in its other partitions with the header \
+             carnax-moved-to, wait for compaction, and run `carnax table rebuild {topic}`; if one row per key and partition \
+             is right, run `carnax table repair {topic} --accept` instead"
         ),
     }
 }

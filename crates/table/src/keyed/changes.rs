@@ -24,8 +24,6 @@ pub struct ChangedKey {
     pub partition: u32,
     /// The bytes of the key.
     pub key: Box<[u8]>,
-    /// Whether that record is a tombstone.
-    pub is_deleted: bool,
 }
 
 /// The sum of some events.
@@ -81,8 +79,7 @@ impl Changes {
             if event.is_move {
                 changed.remove(&hash);
             } else {
-                let is_deleted = event.operation == Operation::Delete;
-                changed.insert(hash, ChangedKey { partition: event.id.0, key: bytes.clone(), is_deleted });
+                changed.insert(hash, ChangedKey { partition: event.id.0, key: bytes.clone() });
             }
         }
         match (event.operation, key) {

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::health::requests::note_problem;
 use carnax_frontend_services::{Deadline, Services};
@@ -17,6 +18,7 @@ use carnax_frontend_tables::table::Tables;
 use carnax_frontend_tables::table::files::{DAMAGED_FILE, metadata_key};
 use carnax_rpc::TopicRef;
 use carnax_rpc::acl::{Operation, Resource};
+use carnax_table::Table;
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use serde::Deserialize;
@@ -131,10 +133,7 @@ pub(crate) async fn load(
     let loaded = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await;
     let (plan, version) = loaded.map_err(as_refusal)?;
     let table = tables.files.metadata(plan.table.id, version).await?;
-    if let Some(doubt) = table.key_doubt(topic.name.as_str()) {
-        let detail = format!("rows of table {} in doubt: {}; {}", topic.name, doubt.message, doubt.repair);
-        return Err(Problem::new(ErrorCode::Conflict, detail).into());
-    }
+    check_keys(&table, &topic.name)?;
 
     let location = tables.url(&metadata_key(plan.table.id, version));
     let config = signing::properties(&headers, &topic.name, &location);
@@ -196,4 +195,11 @@ fn check_namespace(namespace: &str) -> Result<(), Problem> {
     let detail =
         format!("namespace {} not found: all tables are in {NAMESPACE}", parameters::quoted(namespace));
     Err(Problem::new(ErrorCode::RouteNotFound, detail))
+}
+
+/// Refuses a table whose rows may be deleted or duplicate ones.
+pub(super) fn check_keys(table: &Table, name: &TopicName) -> Result<(), Problem> {
+    let Some(doubt) = table.key_doubt(name.as_str()) else { return Ok(()) };
+    let detail = format!("rows of table {name} in doubt: {}; {}", doubt.message, doubt.repair);
+    Err(Problem::new(ErrorCode::Conflict, detail))
 }

@@ -10,6 +10,7 @@ use carnax_table::Preview;
 use http::{HeaderMap, Uri};
 use serde::{Deserialize, Serialize};
 
+use super::catalog::check_keys;
 use crate::handlers::topics::topic_ref;
 use crate::parameters;
 use crate::problem::Failure;
@@ -66,6 +67,8 @@ pub(crate) async fn preview(
     }
     let plan = tables.plan(&topic_ref(&topic, &headers)?).await?;
     let table = tables.metadata(&plan, plan.table.published).await?;
+    check_keys(&table, &plan.topic.name)?;
+
     let mut preview = Preview::new(table.columns(), max);
     let more = tables.preview(&plan, &table, errors, &mut preview).await?;
     let columns =

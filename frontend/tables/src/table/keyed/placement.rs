@@ -7,7 +7,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::keys::{KeyModulus, key_hash};
-use carnax_table::{ChangedKey, Changes, Deletes, KeyHash, OffsetRange, Placement, Run, Table};
+use carnax_table::{ChangedKey, Changes, Deletes, KeyHash, Placement, Run, Table};
 
 use crate::table::Tables;
 use crate::table::plan::Plan;
@@ -23,8 +23,6 @@ pub(super) struct Export<'a> {
     pub(super) runs: &'a [Run],
     pub(super) deletes: &'a Deletes,
     pub(super) changes: &'a Changes,
-    /// The offsets of the changes.
-    pub(super) ranges: &'a [OffsetRange],
 }
 
 /// The moduli of all exported keys, for the hashes of Java and of librdkafka.
@@ -51,43 +49,25 @@ impl Moduli {
     }
 }
 
-/// Whether the next export must look at the keys themselves.
+/// Whether the next export must look at the keys themselves. Rows outlive their records, so the log cannot vouch for them.
 pub(super) fn needs_keys(plan: &Plan, table: &Table) -> bool {
-    !plan.is_cdc && !plan.has_keys_in_place && !is_settled(table)
-}
-
-fn is_settled(table: &Table) -> bool {
-    matches!(table.placement(), Some(Placement::Shared | Placement::Accepted))
+    !plan.is_cdc && !matches!(table.placement(), Some(Placement::Shared | Placement::Accepted))
 }
 
 impl Tables {
     /// Returns the placement of the table after an export; `None` if it stays as it is.
     pub(super) async fn placement_after(&self, export: Export<'_>) -> Result<Option<Placement>, Problem> {
-        let Export { plan, table, runs, changes, ranges, .. } = export;
-        if plan.is_cdc || is_settled(table) {
-            return Ok(None);
-        }
+        let Export { plan, table, runs, changes, .. } = export;
+        let Some(changed) = &changes.changed_keys else { return Ok(None) };
         let count = plan.topic.partition_count;
-        let Some(changed) = &changes.changed_keys else {
-            return Ok(Some(Placement::Separate { murmur2: count, crc32: 1, has_early_tombstones: false }));
-        };
-
-        let (murmur2, crc32, had_early_tombstones) = match table.placement() {
-            Some(Placement::Separate { murmur2, crc32, has_early_tombstones }) => {
-                (murmur2, crc32, has_early_tombstones)
-            }
-            _ if runs.is_empty() => (count, count, false),
-            _ => (1, 1, false),
+        let (murmur2, crc32) = match table.placement() {
+            Some(Placement::Separate { murmur2, crc32 }) => (murmur2, crc32),
+            _ if runs.is_empty() => (count, count),
+            // An earlier release has exported the rows.
+            _ => (if plan.has_keys_in_place { count } else { 1 }, 1),
         };
         let mut moduli = Moduli { murmur2: KeyModulus(murmur2), crc32: KeyModulus(crc32) };
         compute(|| changed.values().for_each(|key| moduli.add(key)));
-
-        // A tombstone leaves no row, so it cannot be found when an older value follows in a later export.
-        let may_be_deleted =
-            |key: &ChangedKey| !key.is_deleted && moduli.others(key.partition, count).next().is_some();
-        if had_early_tombstones && changed.values().any(may_be_deleted) {
-            return Ok(Some(Placement::Shared));
-        }
 
         let mut hashes = Vec::new();
         for key in changed.values() {
@@ -102,15 +82,7 @@ impl Tables {
             return Ok(Some(Placement::Shared));
         }
 
-        let has_tombstones = had_early_tombstones || changed.values().any(|key| key.is_deleted);
-        let offsets =
-            |ranges: &[OffsetRange]| ranges.iter().map(|range| range.end - range.start).sum::<u64>();
-        let has_early_tombstones = has_tombstones && offsets(ranges) < offsets(&plan.backlog());
-        Ok(Some(Placement::Separate {
-            murmur2: moduli.murmur2.0,
-            crc32: moduli.crc32.0,
-            has_early_tombstones,
-        }))
+        Ok(Some(Placement::Separate { murmur2: moduli.murmur2.0, crc32: moduli.crc32.0 }))
     }
 
     /// Whether one of the keys has a row after an export.

@@ -11,6 +11,8 @@ use super::reader::{LOAD, append, describe, load, numbers, start_with_table, wor
 use crate::frontend::support::Frontend;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
+const LONG_KEY_BYTES: usize = 500_000;
+const BACKLOG_RECORDS: usize = 80;
 
 async fn start() -> Frontend {
     let config = json!({"cleanup.policy": "compact,delete", "retention.ms": "-1", "delete.retention.ms": "1000", "min.cleanable.dirty.ratio": "0"});
@@ -55,6 +57,7 @@ async fn condition(frontend: &Frontend) -> Value {
     } else {
         let error = loaded.json()["error"].take();
         assert!(error["code"] == 409 && error["message"].to_string().contains("--accept"), "{error}");
+        frontend.get("/v1/tables/t/rows").await.problem("conflict");
     }
     json!([condition["state"], condition["causes"][0]["kind"]])
 }
@@ -149,7 +152,7 @@ async fn a_value_is_refused_until_it_is_appended_again_if_a_newer_record_may_hav
     put(&frontend, 0, &keys[0], Some(1)).await;
     put(&frontend, 1, &keys[0], None).await;
     put(&frontend, 0, &keys[1], Some(2)).await;
-    load(&frontend).await;
+    assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
     frontend.call("DELETE", "/v1/topics/t/partitions/1/records?before=1", &[], "").await.ok();
 
     for start in ["", "&at=latest"] {
@@ -161,4 +164,34 @@ async fn a_value_is_refused_until_it_is_appended_again_if_a_newer_record_may_hav
 
     put(&frontend, 0, &keys[0], Some(3)).await;
     assert_eq!(frontend.get(&path(&keys[0])).await.ok()["records"][1]["offset"], 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_has_outlived_its_record_is_found_after_added_partitions() {
+    let frontend = start().await;
+    let key = keys_in(2, 4).next().unwrap();
+    put(&frontend, 0, &key, Some(1)).await;
+    load(&frontend).await;
+    frontend.call("DELETE", "/v1/topics/t/partitions/0/records?before=1", &[], "").await.ok();
+
+    frontend.call("PATCH", "/v1/topics/t", &[], json!({"partitions": 4}).to_string()).await.ok();
+    put(&frontend, 2, &key, None).await;
+    assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
+}
+
+/// Long keys make the backlog so heavy that it needs several exports. The tombstone is in the partition that is read first.
+#[tokio::test(start_paused = true)]
+async fn a_large_backlog_with_a_tombstone_is_in_doubt_only_if_its_key_is_in_another_partition() {
+    for (value_key, expected) in
+        [("other", json!(["complete", null])), ("deleted", json!(["uncertain", "shared_keys"]))]
+    {
+        let frontend = start().await;
+        put(&frontend, 1, value_key, Some(1)).await;
+        put(&frontend, 0, "deleted", None).await;
+        for number in 0..BACKLOG_RECORDS {
+            put(&frontend, 0, &format!("{}{}", "k".repeat(LONG_KEY_BYTES), number % 2), Some(2)).await;
+        }
+
+        assert_eq!(condition(&frontend).await, expected);
+    }
 }
