@@ -95,7 +95,7 @@ async fn an_erasure_reaches_former_dead_letter_topics() {
         } else {
             frontend.create_topic("new", 1).await;
             let config = json!({"dead.letter.topic": "new"});
-            put(&frontend, "work", json!({"topics": ["jobs"], "config": config, "discard_dead": true})).await
+            put(&frontend, "work?discard_dead=true", json!({"topics": ["jobs"], "config": config})).await
         };
         assert!(changed.status.is_success(), "{changed:?}");
 

@@ -76,7 +76,8 @@ async fn a_topic_gets_more_partitions_only_when_its_ordered_jobs_are_finished() 
         assert_eq!([&refusal["reason"], &refusal["expected"]], ["ordered_jobs", "work"]);
     }
 
-    let ack = receipts(&receive(&frontend, 1).await);
+    let received = receive(&frontend, 1).await;
+    let ack = receipts(&received);
     frontend.post(RECEIVE, json!({"ack": ack})).await.ok();
     assert_eq!(grow("/v1/topics/jobs").await.ok()["partitions"], 2);
 }

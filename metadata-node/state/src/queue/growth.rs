@@ -7,6 +7,7 @@
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::name::GroupName;
+use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::QueueOrder;
 
@@ -66,11 +67,18 @@ impl Queues {
         name: &GroupName,
     ) -> Result<(), Problem> {
         let Some(queue) = self.by_name.get(name) else { return Ok(()) };
+        let former = before.by_name.get(name);
 
         // A mirror or an undeletion can lead to this state, and the queue must then remain changeable.
-        let is_new = |id| before.by_name.get(name).is_none_or(|former| !before.spans_growth(former, id));
-        let spanning =
-            queue.topics.values().flatten().find(|id| self.spans_growth(queue, **id) && is_new(**id));
+        let gets_old_jobs =
+            |id| self.spans_growth(queue, id) && former.is_none_or(|former| !before.spans_growth(former, id));
+        // The metadata does not know the former offset of a dead letter.
+        let orders_letters = queue.config.order == QueueOrder::Key
+            && former.is_some_and(|former| former.config.order != QueueOrder::Key)
+            && self.count_noted_letters(topics, name) > 0;
+        let has_grown = |id| !partitions_of(&self.grown_at, id).is_empty();
+        let mut ids = queue.topics.values().flatten();
+        let spanning = ids.find(|id| gets_old_jobs(**id) || orders_letters && has_grown(**id));
         let Some(topic) = spanning.and_then(|id| topics.get(*id)) else { return Ok(()) };
 
         Err(Problem::because(Reason::KeysMoved).with(|facts| facts.topic = Some(topic.name.to_string())))
@@ -82,12 +90,15 @@ impl Queues {
         }
     }
 
-    /// Whether a queue has `order=key` and an unfinished job from before the last growth of a topic.
+    /// Whether a queue has `order=key`, and an unfinished or kept job from before the last growth of a topic.
     fn spans_growth(&self, queue: &Queue, id: TopicId) -> bool {
         let first = TopicPartition { topic: id, partition: PartitionIndex(0) };
         let mut ends = self.grown_at.range(first..).take_while(|(on, _)| on.topic == id);
 
         queue.config.order == QueueOrder::Key
-            && ends.any(|(on, end)| queue.first_unfinished(*on).is_some_and(|first| first < *end))
+            && ends.any(|(on, end)| {
+                let kept = queue.kept.starting_from(*on, Offset::ZERO).next().map(|(from, _)| from);
+                queue.first_unfinished(*on).into_iter().chain(kept).any(|first| first < *end)
+            })
     }
 }

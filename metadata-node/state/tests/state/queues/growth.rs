@@ -135,3 +135,21 @@ fn jobs_after_a_growth_leave_the_queue_changeable() {
     workers.set("lease.ms", "5000");
     assert_eq!(workers.counts().backlog, 1);
 }
+
+#[test]
+fn an_order_by_key_cannot_start_with_a_dead_job_from_before_a_growth() {
+    for has_letter in [false, true] {
+        let mut workers = Workers::new(1, if has_letter { &[WITH_DEAD_LETTERS] } else { &[] });
+        if has_letter {
+            workers.add_letter(2);
+        } else {
+            workers.append(0, 1);
+            workers.receive(1, 1);
+            workers.settle(1, 0..1, Reject);
+        }
+        grow(&mut workers).unwrap();
+
+        let reorder = Command::PutQueue(put(None, &[BY_KEY]));
+        assert_eq!(reason(workers.apply(reorder).unwrap_err()), Reason::KeysMoved);
+    }
+}
