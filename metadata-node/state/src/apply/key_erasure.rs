@@ -256,6 +256,7 @@ impl State {
         if ends_log && !erasure.dry_run && at.level >= FeatureLevel::ERASURE_OF_LETTERS {
             // A worker that has read a job before its removal would store its letter too late for the search.
             self.groups.queues.end_letter_leases(&self.topics, at.time, id.topic);
+            self.forget_errors_of_compacted_jobs(id.topic);
         }
         if ends_log {
             self.begin_search_of_letters(id, at);

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use carnax_core::id::TopicId;
+use carnax_core::offset::Offset;
 use carnax_rpc::{UnitSettlement, UnitSlice};
 
 use crate::feature_level::FeatureLevel;
@@ -32,6 +33,20 @@ impl State {
         // The searches of dead-letter topics wait for the original topic, but not for each other.
         self.letter_topic_in(unit, slices).is_some()
             && sources.any(|(_, topic)| erasures.searching_log(topic).any(|part| part.origin.is_some()))
+    }
+
+    /// Removes the error texts of jobs whose records key compaction may have removed, because no search can find their keys.
+    pub(super) fn forget_errors_of_compacted_jobs(&mut self, id: TopicId) {
+        let Some(topic) = self.topics.get(id) else { return };
+        let ends = topic.partition_refs(id).map(|known| {
+            // A round removes records before it reports its progress.
+            let clean_until = self.compactions.get(known.on).clean_until;
+            (known.on, if topic.typed.cleanup_compact { known.partition.end } else { clean_until })
+        });
+
+        for (on, end) in ends.filter(|(_, end)| *end > Offset::ZERO) {
+            self.groups.queues.forget_errors(on, &[(Offset::ZERO, end)]);
+        }
     }
 
     /// Remembers where an accepted unit stores dead letters.

@@ -48,3 +48,8 @@ fn an_erased_job_leaves_no_dead_letter() {
 fn a_restore_loses_only_what_it_reports_and_repeats_byte_for_byte() {
     run_selected(&[], &[41_000_000], &["restores", "records lost in a restore", "downtimes"]);
 }
+
+#[test]
+fn an_erased_job_whose_record_was_compacted_leaves_no_error_text() {
+    run_selected(&[], &[41_000_356], &["erasures", "values compacted"]);
+}
