@@ -277,7 +277,14 @@ mod tests {
         // `cli/tests/cli/dry_runs.rs`, and with a mirror in `testing/mirrors/uncopied.py`.
         assert_eq!(
             select(&Arguments::command(), "", is_unnamed),
-            ["topic alter", "mirror promote", "table rebuild", "table repair", "cluster settings"],
+            [
+                "topic alter",
+                "mirror promote",
+                "queue alter",
+                "table rebuild",
+                "table repair",
+                "cluster settings"
+            ],
             "test that a script needs --yes for the new command"
         );
     }

@@ -33,6 +33,11 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
+    /// The confirmation of a command that has `--yes`, but no dry run.
+    pub(crate) fn without_dry_run(yes: bool) -> Self {
+        Self { dry_run: false, yes }
+    }
+
     /// Whether a user can answer a question.
     pub(crate) fn is_needed(self) -> bool {
         !self.yes && !self.dry_run && terminal::is_interactive()
@@ -195,7 +200,7 @@ fn is_refusal(error: &RequestError) -> bool {
 fn describe(DryRun { removes, note, .. }: &DryRun) -> String {
     let count = |(name, count): (&String, &u64)| match name.as_str() {
         "bytes" => format!("size: {}", HumanBytes(*count)),
-        name if name.starts_with("records") || name == "audit_records" => {
+        name if name.starts_with("records") || matches!(name, "audit_records" | "rows_if_older") => {
             format!("{}: at most {}", printable(&name.replace('_', " ")), number(count))
         }
         name => format!("{}: {}", printable(&name.replace('_', " ")), number(count)),

@@ -51,7 +51,7 @@ fn a_script_is_told_what_it_removes_and_in_which_cluster() {
 
     let announced = messages("topic delete t");
     assert!(announced.starts_with("about to ") && announced.contains(&cluster), "{announced}");
-    assert!(announced.contains("records: 2"), "{announced}");
+    assert!(announced.contains("records: at most 2"), "{announced}");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_script_needs_yes_for_a_removal_that_is_a_side_effect() {
 
     for (command, loss) in [
         ("table rebuild t", "up to 1 of 2 rows"),
-        ("topic alter plain --config cleanup.policy=compact", "records if keys repeat: 2"),
+        ("topic alter plain --config cleanup.policy=compact", "records if keys repeat: at most 2"),
         ("cluster settings topic.undelete.ms=0", "deleted topics: 1"),
     ] {
         let refusal = server.fail(&words(command), b"");
@@ -78,4 +78,14 @@ fn a_script_needs_yes_for_a_removal_that_is_a_side_effect() {
         assert!(plan.contains(loss), "{command} has changed nothing: {plan}");
         run(&format!("{command} --yes"));
     }
+
+    run("queue create work --topic t");
+    let shorter = "queue alter work --config retention.wait.ms=0";
+    let refusal = server.fail(&words(shorter), b"");
+    assert!(refusal.contains("jobs if overdue: at most 1") && refusal.contains("add --yes"), "{refusal}");
+    run(&format!("{shorter} --yes"));
+    run("queue alter work --reset retention.wait.ms");
+
+    let growth = run("topic alter plain --partitions 2 --dry-run");
+    assert!(growth.contains("added partitions move keys"), "{growth}");
 }

@@ -11,8 +11,10 @@ use carnax_platform::quantity;
 use carnax_rpc::QueueConfig;
 use clap::{Args, ValueEnum};
 
+use crate::confirm::Confirmation;
 use crate::exit::UsageError;
 use crate::parse;
+use crate::words::number;
 
 #[derive(Debug, Args)]
 pub(crate) struct Create {
@@ -54,6 +56,9 @@ pub(crate) struct Alter {
     /// Change or remove the dead-letter topic even if that discards dead messages
     #[arg(long)]
     discard_dead: bool,
+    /// Do not ask before a shorter retention.wait.ms lets jobs expire; without a terminal, such a change needs this
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -93,14 +98,22 @@ impl Create {
 
 impl Alter {
     pub(super) async fn run(self, client: &Client) -> anyhow::Result<QueueDetails> {
-        let Self { queue, add_topic, remove_topic, start, config, reset, discard_dead } = self;
+        let Self { queue, add_topic, remove_topic, start, config, reset, discard_dead, yes } = self;
         if add_topic.is_empty() && remove_topic.is_empty() && config.is_empty() && reset.is_empty() {
             let usage = "no change given: use --config, --reset, --add-topic or --remove-topic";
             return Err(UsageError(usage).into());
         }
 
         let admin = client.admin();
-        let QueueDetails { queue: existing, dead_letters_stopped, .. } = admin.queue_details(&queue).await?;
+        let QueueDetails { queue: existing, dead_letters_stopped, counts, .. } =
+            admin.queue_details(&queue).await?;
+
+        let confirmation = Confirmation::without_dry_run(yes);
+        let jobs = counts.waiting + counts.scheduled + counts.leased + counts.dead;
+        if confirmation.is_missing() && jobs > 0 && shortens_wait(&existing, &config, &reset) {
+            let loss = format!("  removes  jobs if overdue: at most {}\n", number(jobs));
+            confirmation.ask(&admin, &format!("{loss}change queue {queue}?")).await?;
+        }
 
         // Replacing the queue also takes over its dead letters, but can undo a concurrent change.
         let mut names = config.iter().map(|(name, _)| name).chain(&reset);
@@ -125,6 +138,19 @@ impl Alter {
         admin.put_queue(&queue, &definition).await?;
         Ok(admin.queue_details(&queue).await?)
     }
+}
+
+/// Whether a change lowers the time for which retention and compaction wait for jobs. The server refuses an invalid value.
+fn shortens_wait(existing: &QueueResponse, config: &[(String, String)], reset: &[String]) -> bool {
+    const NAME: &str = QueueConfig::RETENTION_WAIT_MS;
+    let given = config.iter().rfind(|(name, _)| name == NAME);
+    let new = match given {
+        Some((_, value)) => plain_value(NAME, value).parse().ok(),
+        None => reset.iter().any(|name| name == NAME).then(|| QueueConfig::default().retention_wait_ms),
+    };
+
+    let old = existing.config.get(NAME).and_then(|value| value.parse::<u32>().ok());
+    new.zip(old).is_some_and(|(new, old)| new < old)
 }
 
 fn is_identical(

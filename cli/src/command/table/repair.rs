@@ -25,7 +25,7 @@ pub(crate) struct Repair {
     /// Remove up to this many rows, or else none; needed for over 10 % of the table, and after an incremental snapshot
     #[arg(long, value_name = "ROWS", conflicts_with_all = ["begin", "accept", "new_columns"])]
     max_removed: Option<u64>,
-    /// Declare that the table equals its source, without changing a row; this also cancels a repair
+    /// Declare that the table equals its source, or that its partitions have keys of their own, without changing a row; this also cancels a repair
     #[arg(long, conflicts_with = "new_columns")]
     accept: bool,
     /// Bring back the rows that the last repair has removed; possible for table.grace.ms

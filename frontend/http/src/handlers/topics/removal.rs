@@ -22,6 +22,8 @@ use crate::parameters;
 
 /// Maximum number of queues that a note names.
 const NAMED_QUEUES_MAX: usize = 10;
+const KEYS_MOVE: &str = "added partitions move keys: once a moved key is written again, reads of that key fail, and so do all \
+                         queries of the topic's table, unless it has table.mode=cdc";
 
 pub(super) async fn by_deletion(
     services: &Services,
@@ -63,7 +65,7 @@ pub(super) async fn by_alteration(
     tables: &Tables,
     command: AlterTopic,
 ) -> Result<DryRun, Problem> {
-    let AlterTopic { topic, config: changes, .. } = command;
+    let AlterTopic { topic, config: changes, partitions } = command;
     let described = describe(services, topic.clone()).await?;
     let mut entries = described.config.clone();
     for (name, value) in changes {
@@ -90,7 +92,10 @@ pub(super) async fn by_alteration(
     if stricter(old.table.retention, new.table.retention).is_some() {
         counts.extend(table_rows(tables, &topic).await?.map(|rows| ("rows_if_older", rows)));
     }
-    Ok(DryRun::removing(counts))
+
+    let grows = partitions.is_some_and(|count| count > described.partition_count);
+    let moves_keys = grows && new.cleanup_compact && records(&described) > 0;
+    Ok(DryRun::removing(counts).with_note(moves_keys.then_some(KEYS_MOVE)))
 }
 
 /// The audit records that are older than `retention`.
