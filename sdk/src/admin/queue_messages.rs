@@ -87,7 +87,7 @@ pub struct ListedMessage {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Redriven {
-    /// The number of messages that were sent back.
+    /// The number of messages that were sent back, at most: it includes those without a dead letter whose record is gone.
     pub redriven: u64,
     /// The others.
     pub skipped: Vec<SkippedMessage>,

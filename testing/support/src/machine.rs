@@ -20,7 +20,7 @@ use crate::wait::Deadline;
 const STEP: Duration = Duration::from_millis(2);
 /// A new runtime starts at the real time and cannot go back, so simulated time must always be later.
 const HEAD_START: Duration = Duration::from_secs(3_600);
-const SIMULATED_TIME_MAX: Duration = Duration::from_secs(600);
+const SIMULATED_TIME_MAX: Duration = Duration::from_mins(20);
 
 thread_local! {
     /// `None` outside of [`simulate`].

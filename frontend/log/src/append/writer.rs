@@ -1,8 +1,8 @@
 //! Observes the requests of each writer, to tell whether slow responses would lower its throughput.
 //!
 //! A writer is a Kafka connection or an HTTP caller. It is *blocked* if it sends a request only in place of one that was
-//! answered, if its requests would not grow during a longer wait, and if it has been silent during such a wait. A Kafka producer whose records
-//! have waited for seconds is blocked in any case.
+//! answered, if its requests would not grow during a longer wait, and if it has been silent during such a wait. A Kafka
+//! producer whose records have waited for seconds is blocked in any case.
 //!
 //! Design: `docs/dev/design/flush-policy.md`.
 

@@ -52,7 +52,8 @@ struct NamedMessage {
 
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct RedriveResponse {
-    /// The number of messages that this request has sent back.
+    /// The number of messages that this request has sent back, at most: it includes those without a dead letter whose record
+    /// key compaction or an erasure has removed. The queue then counts these as `skipped`.
     redriven: u64,
     skipped: Vec<SkippedMessage>,
     /// Whether the remaining messages need another request.

@@ -50,7 +50,7 @@ impl LetterRedrive<'_> {
             Progress::new(&self.queue.queue, self.erasure, self.redrive.client(), self.redrive.caller)?;
         if self.erasure.is_some_and(|erasure| erasure.is_searching) {
             let detail = format!(
-                "keys are being erased from the dead letters: try again when `carnax topic erasures {}` shows that the log is searched",
+                "keys are being erased from the dead letters: try again when `carnax topic erasures {}` shows them as no longer readable",
                 ranges[0].messages.topic
             );
             return Err(Problem::new(ErrorCode::TooManyRequests, detail));
