@@ -56,7 +56,7 @@ def main() -> None:
         tables = Tables(running)
         for _ in range(3):
             tables.export(PLAIN, KEYED, PAUSED)
-        running.carnax("topic", "alter", PAUSED, "--config=table.mode=off")
+        running.carnax("topic", "alter", PAUSED, "--config=table.mode=off", "--yes")
         tables.check()
 
         running.replace_servers()

@@ -96,7 +96,7 @@ class Scenario:
         self.note_moment()
         for topic in [IDLE, PAUSED, EVENTS]:
             self.append(topic)
-        self.running.carnax("topic", "alter", PAUSED, "--config=table.mode=off")
+        self.running.carnax("topic", "alter", PAUSED, "--config=table.mode=off", "--yes")
         self.note_moment()
 
         table = self.running.describe(IDLE)

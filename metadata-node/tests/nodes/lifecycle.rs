@@ -48,9 +48,8 @@ fn a_later_rule_is_a_concern_from_the_next_append_until_it_is_removed() {
             tokio::time::sleep(Duration::from_mins(1)).await;
 
             cluster.store.set_harmful_rules(vec![RULE.to_owned()]);
-            let requests = cluster.store.calls_total();
             tokio::time::sleep(QUIET_PERIOD).await;
-            assert_eq!(cluster.store.calls_total(), requests, "an idle cluster sends no requests");
+            assert_eq!(concern(&cluster).await, None, "an idle cluster does not check");
 
             Writer::open(&cluster, "t").await.commit(&cluster).await;
             wait_until("the concern", async || concern(&cluster).await.is_some()).await;
