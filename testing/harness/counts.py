@@ -69,7 +69,7 @@ def check_console(cluster: Cluster, browser: Browser, records: int) -> None:
 
     page = f"http://{cluster.frontends[0].http_address}/console#/topics/{TOPIC}"
     browser.open(page)
-    expect(f"Records\n{records}\n", range(0))
+    expect(f"Records, at most\n{records}\n", range(0))
     browser.open(f"{page}/records")
     expect("Live. 20 records.", range(records - 20, records))
     click("Earlier records")

@@ -326,6 +326,7 @@ def test_shapes(case: str) -> None:
     run("testing/shapes/main.py", PROGRAMS, *case.split(), seconds=7200)
 
 
+@pytest.mark.alone
 def test_default_clients() -> None:
     """Counts the uploads and small appends of default Java and librdkafka producers, and the stored records of Python's."""
     need_modules(*KAFKA_CLIENTS)
