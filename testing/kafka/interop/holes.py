@@ -21,9 +21,10 @@ SHAPES = {
     "replaced first batch": f"{LARGE_A} | {LARGE_B} | {LARGE_A}",
     "replaced end of a large batch": f"{LARGE_A} x y | {LARGE_B} x y",
     "replaced records in a batch": "a b c d e | b d",
-    "tombstones in the middle": "a b c | no:b no:c | d",
-    "tombstones at the end": "a b c | no:b no:c",
-    "only tombstones": "a b | no:a no:b",
+    # A tombstone leaves no hole while another partition has a value of its key.
+    "tombstones in the middle": "a k l | no:k no:l | d",
+    "tombstones at the end": "a m n | no:m no:n",
+    "only tombstones": "o p | no:o no:p",
     "erased large batch": f"{LARGE_A} | {LARGE_ERASED} | {LARGE_B}",
     "erased batches in a row": "a | erased0 | erased1 | erased2 | b",
     "erased first batches": "erased0 | erased1 | erased2 | a",
