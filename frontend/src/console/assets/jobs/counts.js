@@ -7,6 +7,7 @@
  * @property {string[]} topics
  * @property {Record<string, string>} config
  * @property {number} forgotten
+ * @property {number} skipped
  * @property {number} cancelled
  * @property {number} discarded
  * @property {number} [retention_overdue_ms]
