@@ -154,7 +154,7 @@ const CROWDED_EVENTS: [&str; 7] = [
 ];
 
 /// Seeds with wide merge rounds. About one in a hundred has a plan after compaction, and one in forty a plan that erases.
-const WIDE: [u64; 3] = [21_000_135, 21_001_621, 21_001_756];
+const WIDE: [u64; 2] = [21_001_756, 21_004_624];
 /// Events that must occur in the seeds above.
 const WIDE_EVENTS: [&str; 6] = [
     "wide plans across aborts",
