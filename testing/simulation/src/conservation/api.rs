@@ -13,8 +13,9 @@ use crate::http::{Call, Failure};
 use crate::scenario::FRONTENDS;
 use crate::world::now;
 
-/// The longest wait for a response, or for the effect of maintenance.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The longest wait for a response, or for the effect of maintenance. An erasure can wait a minute for the upload of small
+/// appends.
+const WAIT_MAX: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Paces the attempts of a wait, and ends it.
