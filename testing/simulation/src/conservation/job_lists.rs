@@ -84,7 +84,8 @@ impl User {
         }
     }
 
-    async fn accept_losses(&mut self, missing: BTreeSet<Value>) -> anyhow::Result<()> {
+    /// Requires a reason for the removal of each job.
+    pub(super) async fn accept_losses(&mut self, missing: BTreeSet<Value>) -> anyhow::Result<()> {
         for topic in [JOBS, LETTERS] {
             if !missing.is_empty() && self.model.has_topic(topic) {
                 self.check_log(topic).await?;

@@ -60,6 +60,15 @@ impl User {
             request = json!({"all": true, "after": response["next_after"]});
         }
 
+        if reported < self.model.jobs_in(JobState::Dead).len() && !self.model.has_topic(LETTERS) {
+            // Maintenance may have removed a kept job since the last check.
+            let mut missing = self.model.jobs_in(JobState::Dead);
+            for message in self.list("waiting").await? {
+                missing.retain(|job| api::value(&message).ok().flatten() != Some(*job));
+            }
+            self.accept_losses(missing).await?;
+        }
+
         let dead: Vec<_> = self.model.jobs_in(JobState::Dead).into_iter().collect();
         let mut redriven = dead.clone();
         // The report may include kept jobs whose records are gone.
