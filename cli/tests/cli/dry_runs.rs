@@ -87,5 +87,5 @@ fn a_script_needs_yes_for_a_removal_that_is_a_side_effect() {
     run("queue alter work --reset retention.wait.ms");
 
     let growth = run("topic alter plain --partitions 2 --dry-run");
-    assert!(growth.contains("added partitions move keys"), "{growth}");
+    assert!(growth.contains("removes  nothing") && growth.contains("added partitions move keys"), "{growth}");
 }

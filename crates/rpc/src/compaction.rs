@@ -68,6 +68,10 @@ pub struct CompactionRound {
     /// Set if a key may be in several partitions. A tombstone then stays while another one has a value of its key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<TopicSearch>,
+    /// No rewritten slice may contain records from both sides of one of these offsets, which are sorted. Retention removes the
+    /// earlier records first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub boundaries: Vec<Offset>,
     /// Slices in offset order, without gaps; at least one.
     pub slices: Vec<SourceSlice>,
 }

@@ -116,7 +116,8 @@ impl<'a> Survey<'a> {
     }
 
     pub(super) fn finish(self) -> Findings {
-        let CompactionRound { on, stamp, slices, clean_until, until, tombstones_until, .. } = self.round;
+        let CompactionRound { on, stamp, slices, clean_until, until, tombstones_until, boundaries, .. } =
+            self.round;
         // Slices that are rewritten together have the same timestamp type, so a round can end before the new records. A slice
         // that was rewritten matches any type.
         let is_stuck = until <= clean_until && *tombstones_until == Offset::ZERO;
@@ -124,7 +125,11 @@ impl<'a> Survey<'a> {
         let end = slices.partition_point(|source| source.slice.base_offset < self.until);
         let mut start = 0;
         while start < end {
-            let length = group_length(&slices[start..end]);
+            let rest = &slices[start..end];
+            let passed = boundaries.partition_point(|boundary| *boundary < rest[0].slice.end_offset);
+            let boundary = boundaries.get(passed).copied().unwrap_or(Offset::MAX);
+            let length =
+                group_length(&rest[..rest.partition_point(|source| source.slice.base_offset < boundary)]);
             let length = fitting(self.batches[start..start + length].iter().copied(), SOURCE_BATCHES_MAX);
             let group = &slices[start..start + length];
             if self.removals.count(group) > 0

@@ -146,6 +146,7 @@ fn compact(slices: &[Stored], new: Range<Offset>, tombstones_until: Offset, keys
         until: new.end,
         tombstones_until,
         search: None,
+        boundaries: Vec::new(),
         slices: slices
             .iter()
             .map(|stored| SourceSlice { segment: SegmentNumber(0), slice: stored.slice })

@@ -358,3 +358,24 @@ async fn short_lived_workers_reach_all_busy_partitions() {
     }
     frontend.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn compaction_does_not_keep_old_keys_from_their_retention() {
+    let retention = (8 * PAUSE).as_millis().to_string();
+    let config = json!({"cleanup.policy": "compact,delete", "retention.ms": retention, "min.cleanable.dirty.ratio": "0"});
+    let frontend = start_with_compacted_topic(config).await;
+
+    for round in 0..12 {
+        let window = format!("window-{round}");
+        append(&frontend, &[(&window, Some("1")), (&window, Some("2"))]).await;
+        frontend.metadata.advance(PAUSE);
+        worker(&frontend).work().await.unwrap();
+    }
+
+    assert_eq!(read_from(&frontend, 0).await.len(), 12);
+
+    // The dry run of a shorter retention counts the offsets that have kept their age.
+    let shorter = json!({"config": {"retention.ms": (PAUSE * 9 / 2).as_millis().to_string()}});
+    let plan = frontend.call("PATCH", "/v1/topics/t?dry_run=true", &[], shorter.to_string()).await.json();
+    assert!(plan["removes"]["records"].as_u64() >= Some(14), "{plan}");
+}

@@ -20,6 +20,7 @@ use crate::log::partition::{Partition, Slice};
 use crate::log::segment::Moment;
 use crate::log::topic::{PartitionRef, Topic};
 use crate::maintenance::compact::{Compaction, compactable_end};
+use crate::maintenance::merge::RETENTION_FRACTION;
 
 /// A partition that needs a round of key compaction.
 pub(super) struct CompactionCandidate {
@@ -265,6 +266,8 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
     let partition = topic.partition(on.partition).ok()?;
     let mut slices: Vec<SourceSlice> = Vec::new();
     let mut types = CommonTimestampType::default();
+    let mut boundaries = Vec::new();
+    let mut last_period = None;
     partition.slices.visit_from(partition.log_start, &mut |slice| {
         if slice.base >= until || slices.len() >= limits::COMPACT_SLICES_MAX {
             return ControlFlow::Break(());
@@ -274,6 +277,13 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
             until = slices.last().map_or(slice.base, |last| last.slice.end_offset);
             return ControlFlow::Break(());
         }
+
+        let period = retention_period(state, &topic.typed, slice);
+        if period > last_period {
+            boundaries.extend(last_period.map(|_| slice.base));
+            last_period = period;
+        }
+
         let source = planned(state, topic, slice)
             .map(|planned| SourceSlice { segment: slice.segment, slice: planned });
         slices.extend(source);
@@ -289,6 +299,18 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
         until,
         tombstones_until,
         search,
+        boundaries,
         slices,
     })
+}
+
+/// The number of the period in which a slice was appended; `None` if no record expires by age.
+///
+/// A rewritten slice gets the newest append time of its sources. The periods are fixed, so repeated rounds cannot renew it
+/// beyond its own. Each ends at a whole second, to which that time is rounded up.
+fn retention_period(state: &State, config: &TopicConfig, slice: &Slice) -> Option<u128> {
+    let retention = config.retention.filter(|_| config.cleanup_delete)?;
+    let length = Duration::from_secs((retention / RETENTION_FRACTION).as_secs().max(1));
+    let appended = slice.append_time(&state.segments)?.since(Timestamp::EPOCH);
+    Some(appended.as_millis().div_ceil(length.as_millis()))
 }

@@ -8,6 +8,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_core::topic::TableMode;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
@@ -94,7 +95,12 @@ pub(super) async fn by_alteration(
     }
 
     let grows = partitions.is_some_and(|count| count > described.partition_count);
-    let moves_keys = grows && new.cleanup_compact && records(&described) > 0;
+    let has_keys = records(&described) > 0 || new.table.mode != TableMode::Off;
+    let moves_keys = grows && new.cleanup_compact && has_keys;
+    if moves_keys && counts.is_empty() {
+        // A note without counts would mean that they are unknown.
+        counts.push(("records", 0));
+    }
     Ok(DryRun::removing(counts).with_note(moves_keys.then_some(KEYS_MOVE)))
 }
 

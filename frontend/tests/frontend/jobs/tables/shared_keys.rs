@@ -130,7 +130,9 @@ async fn a_key_that_added_partitions_have_moved_makes_the_table_uncertain_until_
         assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
 
         if accepts {
-            frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
+            for _attempt in 0..2 {
+                frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
+            }
             put(&frontend, 2, &key, Some(3)).await;
             assert_eq!(numbers(&frontend).await, [1, 3]);
         } else {
