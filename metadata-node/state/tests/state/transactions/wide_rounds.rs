@@ -219,7 +219,12 @@ impl History {
                     .flat_map(|part| part.slices.windows(2))
                     .map(|pair| (pair[0].slice, pair[1].slice))
             };
-            assert!(pairs().all(|(a, b)| a.timestamp_type == b.timestamp_type), "seed {seed}");
+            for part in &parts {
+                // The plan of an erasure can have rewritten slices, whose batches have their own types.
+                let original = part.slices.iter().filter(|source| !source.slice.rewritten);
+                let types = original.map(|source| source.slice.timestamp_type);
+                assert!(types.is_sorted_by(|a, b| a == b), "seed {seed}");
+            }
             self.note(
                 "a run across an aborted transaction",
                 pairs().any(|(a, b)| a.end_offset < b.base_offset),
