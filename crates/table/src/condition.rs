@@ -94,12 +94,12 @@ fn shared_keys(topic: &str) -> Doubt {
         kind: "shared_keys",
         column: None,
         message: "a key may have records in several partitions, which have no order, so it may have several rows or a row \
-                  after its deletion; partitions were added, or producers assign keys in different ways"
+                  after its deletion; partitions were added, or not all producers use the partitioner murmur2"
             .to_owned(),
         repair: format!(
             "let all producers use the partitioner murmur2, delete each key in its other partitions with the header \
-             carnax-moved-to, wait for compaction, and run `carnax table rebuild {topic}`; if one row per key and partition \
-             is right, run `carnax table repair {topic} --accept` instead"
+             carnax-moved-to, wait for compaction, and run `carnax table rebuild {topic}`; if no key is in several \
+             partitions, or each partition has keys of its own, run `carnax table repair {topic} --accept` instead"
         ),
     }
 }

@@ -24,6 +24,8 @@ pub struct ChangedKey {
     pub partition: u32,
     /// The bytes of the key.
     pub key: Box<[u8]>,
+    /// Whether that record is a tombstone.
+    pub is_deleted: bool,
 }
 
 /// The sum of some events.
@@ -79,7 +81,8 @@ impl Changes {
             if event.is_move {
                 changed.remove(&hash);
             } else {
-                changed.insert(hash, ChangedKey { partition: event.id.0, key: bytes.clone() });
+                let is_deleted = event.operation == Operation::Delete;
+                changed.insert(hash, ChangedKey { partition: event.id.0, key: bytes.clone(), is_deleted });
             }
         }
         match (event.operation, key) {

@@ -15,6 +15,8 @@ pub enum Placement {
         murmur2: u32,
         /// The same for the hash of librdkafka.
         crc32: u32,
+        /// Whether a tombstone was exported ahead of records that may be older.
+        has_early_tombstones: bool,
     },
     /// A key is or may be in several partitions, whose records have no order.
     Shared,

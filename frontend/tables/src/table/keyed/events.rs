@@ -1,8 +1,7 @@
 //! The first pass over the records of a table with keys.
 //!
 //! Change events are merged by their times: a key moves when its schema or the number of partitions changes, and a truncate
-//! concerns all partitions. So are other records whose keys may be in several partitions: a tombstone leaves no row, so it
-//! must not be exported before an older value of its key.
+//! concerns all partitions.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -32,8 +31,6 @@ pub(super) struct Events<'a, 'b> {
     converter: &'a mut Converter<'b>,
     reader: EventReader,
     queues: BTreeMap<u32, Queue>,
-    /// Whether an export must end before the oldest unread record of any partition.
-    is_ordered: bool,
     /// The weight of all events that were read.
     weight: usize,
 }
@@ -58,7 +55,6 @@ impl<'a, 'b> Events<'a, 'b> {
             converter,
             reader,
             queues: plan.backlog().into_iter().map(queue).collect(),
-            is_ordered: plan.is_cdc || !plan.has_keys_in_place,
             weight: 0,
         }
     }
@@ -128,7 +124,7 @@ impl<'a, 'b> Events<'a, 'b> {
 
     /// The unread records that may come before all others.
     fn waited_for(&self) -> Vec<OffsetRange> {
-        let empty = self.queues.values().filter(|queue| self.is_ordered && queue.needs_read());
+        let empty = self.queues.values().filter(|queue| self.plan.is_cdc && queue.needs_read());
         empty.map(|queue| queue.unread).collect()
     }
 
@@ -176,7 +172,7 @@ impl<'a, 'b> Events<'a, 'b> {
                 }
             }
             queue.events.pop_front();
-            if self.is_ordered && queue.needs_read() {
+            if self.plan.is_cdc && queue.needs_read() {
                 return true;
             }
             heads.extend(queue.head());

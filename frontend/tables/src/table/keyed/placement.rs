@@ -7,7 +7,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::keys::{KeyModulus, key_hash};
-use carnax_table::{ChangedKey, Changes, Deletes, KeyHash, Placement, Run, Table};
+use carnax_table::{ChangedKey, Changes, Deletes, KeyHash, OffsetRange, Placement, Run, Table};
 
 use crate::table::Tables;
 use crate::table::plan::Plan;
@@ -23,6 +23,8 @@ pub(super) struct Export<'a> {
     pub(super) runs: &'a [Run],
     pub(super) deletes: &'a Deletes,
     pub(super) changes: &'a Changes,
+    /// The offsets of the changes.
+    pub(super) ranges: &'a [OffsetRange],
 }
 
 /// The moduli of all exported keys, for the hashes of Java and of librdkafka.
@@ -54,20 +56,35 @@ pub(super) fn needs_keys(plan: &Plan, table: &Table) -> bool {
     !plan.is_cdc && !matches!(table.placement(), Some(Placement::Shared | Placement::Accepted))
 }
 
+/// Whether retention or a trim may have removed a tombstone whose value is still in another partition.
+fn may_lack_tombstones(plan: &Plan) -> bool {
+    !plan.has_keys_in_place && plan.partitions.iter().any(|partition| partition.log_start.0 > 0)
+}
+
 impl Tables {
     /// Returns the placement of the table after an export; `None` if it stays as it is.
     pub(super) async fn placement_after(&self, export: Export<'_>) -> Result<Option<Placement>, Problem> {
-        let Export { plan, table, runs, changes, .. } = export;
+        let Export { plan, table, runs, changes, ranges, .. } = export;
         let Some(changed) = &changes.changed_keys else { return Ok(None) };
         let count = plan.topic.partition_count;
-        let (murmur2, crc32) = match table.placement() {
-            Some(Placement::Separate { murmur2, crc32 }) => (murmur2, crc32),
-            _ if runs.is_empty() => (count, count),
+        let (murmur2, crc32, had_early_tombstones) = match table.placement() {
+            Some(Placement::Separate { murmur2, crc32, has_early_tombstones }) => {
+                (murmur2, crc32, has_early_tombstones)
+            }
+            _ if runs.is_empty() && may_lack_tombstones(plan) => return Ok(Some(Placement::Shared)),
+            _ if runs.is_empty() => (count, count, false),
             // An earlier release has exported the rows.
-            _ => (if plan.has_keys_in_place { count } else { 1 }, 1),
+            _ => (if plan.has_keys_in_place { count } else { 1 }, 1, false),
         };
         let mut moduli = Moduli { murmur2: KeyModulus(murmur2), crc32: KeyModulus(crc32) };
         compute(|| changed.values().for_each(|key| moduli.add(key)));
+
+        // A tombstone leaves no row, so it cannot be found when an older value follows in a later export.
+        let may_be_deleted =
+            |key: &ChangedKey| !key.is_deleted && moduli.others(key.partition, count).next().is_some();
+        if had_early_tombstones && changed.values().any(may_be_deleted) {
+            return Ok(Some(Placement::Shared));
+        }
 
         let mut hashes = Vec::new();
         for key in changed.values() {
@@ -82,7 +99,15 @@ impl Tables {
             return Ok(Some(Placement::Shared));
         }
 
-        Ok(Some(Placement::Separate { murmur2: moduli.murmur2.0, crc32: moduli.crc32.0 }))
+        let has_tombstones = had_early_tombstones || changed.values().any(|key| key.is_deleted);
+        let offsets =
+            |ranges: &[OffsetRange]| ranges.iter().map(|range| range.end - range.start).sum::<u64>();
+        let has_early_tombstones = has_tombstones && offsets(ranges) < offsets(&plan.backlog());
+        Ok(Some(Placement::Separate {
+            murmur2: moduli.murmur2.0,
+            crc32: moduli.crc32.0,
+            has_early_tombstones,
+        }))
     }
 
     /// Whether one of the keys has a row after an export.

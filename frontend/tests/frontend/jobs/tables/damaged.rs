@@ -61,8 +61,7 @@ async fn a_stop_without_progress_is_stored_once_and_ends_when_the_object_returns
 
 #[tokio::test(start_paused = true)]
 async fn the_error_of_a_query_names_the_command_that_skips_all_damage() {
-    // The keys are not in their default partitions, so the compacted table exports nothing that is newer than the damage.
-    for (policy, rows, backlog) in [("delete", 2, 5), ("compact", 1, 6)] {
+    for policy in ["delete", "compact"] {
         let writer = start_with_damage(policy).await;
         let frontend = writer.start_another().await;
         for _ in 0..2 {
@@ -71,7 +70,7 @@ async fn the_error_of_a_query_names_the_command_that_skips_all_damage() {
             let error = error.to_string();
             assert!(error.contains("t/0") && error.contains("carnax table skip-damaged t"), "{error}");
             let table = describe(&frontend).await;
-            assert_eq!([&table["rows"], &table["backlog"], &table["version"]], [rows, backlog, 1]);
+            assert_eq!([&table["rows"], &table["backlog"], &table["version"]], [2, 5, 1]);
             assert_eq!(condition(&frontend).await, json!(["stopped", ["damaged_record"]]));
         }
         let table = frontend.call("POST", "/v1/tables/t/skip-damaged", &[], "").await.ok();

@@ -11,7 +11,7 @@ use super::reader::{LOAD, append, describe, load, numbers, start_with_table, wor
 use crate::frontend::support::Frontend;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
-const LONG_KEY_BYTES: usize = 500_000;
+const LONG_KEY_BYTES: usize = 500_001;
 const BACKLOG_RECORDS: usize = 80;
 
 async fn start() -> Frontend {
@@ -181,19 +181,35 @@ async fn a_row_that_has_outlived_its_record_is_found_after_added_partitions() {
     assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
 }
 
-/// Long keys make the backlog so heavy that it needs several exports. The tombstone is in the partition that is read first.
+/// Long keys make the backlog so heavy that it needs several exports. The tombstone is in the partition that is read first, and
+/// has the earlier timestamp. librdkafka puts "alive" into partition 1, and the other keys into partition 0.
 #[tokio::test(start_paused = true)]
-async fn a_large_backlog_with_a_tombstone_is_in_doubt_only_if_its_key_is_in_another_partition() {
-    for (value_key, expected) in
-        [("other", json!(["complete", null])), ("deleted", json!(["uncertain", "shared_keys"]))]
+async fn a_large_backlog_with_a_tombstone_is_in_doubt_unless_one_known_partitioner_explains_it() {
+    for (key, expected) in [("alive", json!(["complete", null])), ("d", json!(["uncertain", "shared_keys"]))]
     {
         let frontend = start().await;
-        put(&frontend, 1, value_key, Some(1)).await;
-        put(&frontend, 0, "deleted", None).await;
-        for number in 0..BACKLOG_RECORDS {
-            put(&frontend, 0, &format!("{}{}", "k".repeat(LONG_KEY_BYTES), number % 2), Some(2)).await;
+        append(&frontend, json!([{"partition": 1, "key": key, "value": r#"{"n":1}"#}])).await;
+        append(&frontend, json!([{"partition": 0, "key": "d", "value": null, "timestamp": 1}])).await;
+        for _ in 0..BACKLOG_RECORDS {
+            put(&frontend, 0, &"k".repeat(LONG_KEY_BYTES), Some(2)).await;
         }
 
         assert_eq!(condition(&frontend).await, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_that_may_have_missed_a_trimmed_tombstone_is_in_doubt_until_it_is_accepted() {
+    let frontend = start().await;
+    let key = keys_in(0, 2).next().unwrap();
+    put(&frontend, 1, &key, Some(1)).await;
+    put(&frontend, 0, &key, None).await;
+    frontend.get(LOAD).await;
+    frontend.call("DELETE", "/v1/topics/t/partitions/0/records?before=1", &[], "").await.ok();
+
+    rebuild(&frontend).await;
+    assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
+
+    frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
+    assert_eq!(numbers(&frontend).await, [1]);
 }
