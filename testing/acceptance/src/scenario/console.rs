@@ -217,6 +217,8 @@ async fn delete_topic(browser: &Browser, topic: &str, group: &str) -> Result<()>
     overtake_refresh(browser, "v1/groups?").await?;
     press_button(browser, "Delete the topic").await?;
     browser.press(topic).await?;
+    let is_counted = "return document.querySelector('dialog form button.danger:enabled') !== null";
+    browser.wait_for("count of what is removed", is_counted).await?;
     browser.press(key::ENTER).await?;
     wait_for_heading(browser, "Topics").await?;
     let script = format!(
