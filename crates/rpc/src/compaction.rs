@@ -11,6 +11,7 @@ use carnax_core::topic::TopicName;
 use serde::{Deserialize, Serialize};
 
 use crate::SourceSlice;
+use crate::keys::KeyModulus;
 
 /// Requests the next rounds of key compaction (linearizable read at the leader).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +82,8 @@ pub struct CompactionRound {
 pub struct TopicSearch {
     pub name: TopicName,
     pub partition_count: u32,
+    /// The modulus of all its keys. Two partitions can share a key only if their indexes differ by a multiple of it.
+    pub modulus: KeyModulus,
 }
 
 /// Finishes a round: below `clean_until`, each key has at most one record.

@@ -30,14 +30,14 @@ use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{
     CompactionPlan, CompactionRound, FinishCompaction, JobLease, MergePart, MergePlan, PlanCompaction,
-    PlannedSlice, SourceSlice, TopicRef,
+    PlannedSlice, SourceSlice,
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use self::key_map::KeyMap;
 use self::survey::{Findings, Survey};
-use self::tombstones::{SEARCH_TIME_MAX, WAITING_MAX};
+use self::tombstones::WAITING_MAX;
 use super::new_objects::{Rewrite, WrittenObject, write_objects};
 use super::sources::{Reads, Sources};
 use super::upload::PlanTime;
@@ -112,15 +112,14 @@ impl Compaction<'_> {
         let used_bytes = if loaded.is_some() { bytes } else { limits::MERGED_BYTES_TARGET };
         let key_bytes = KEY_BYTES + plan_bytes.saturating_sub(used_bytes);
 
-        let search_end = Instant::now() + SEARCH_TIME_MAX;
         let mut surveys = Vec::new();
         for round in rounds {
-            surveys.extend(self.survey(round, loaded.as_ref(), key_bytes, search_end).await?);
+            surveys.extend(self.survey(round, loaded.as_ref(), key_bytes).await?);
             if surveys.iter().map(|survey| survey.expired.len()).sum::<usize>() >= WAITING_MAX {
-                self.settle_tombstones(&mut surveys, search_end).await;
+                self.settle_tombstones(&mut surveys).await;
             }
         }
-        self.settle_tombstones(&mut surveys, search_end).await;
+        self.settle_tombstones(&mut surveys).await;
 
         let mut parts = Vec::new();
         let mut surveyed = Vec::new();
@@ -155,7 +154,6 @@ impl Compaction<'_> {
         round: &'r CompactionRound,
         loaded: Option<&Sources>,
         key_bytes: u64,
-        search_end: Instant,
     ) -> Result<Option<Survey<'r>>, MaintenanceError> {
         let Maintenance { entropy, bugs, .. } = self.maintenance;
         let mut survey = Survey::new(round, entropy.next_u64(), key_bytes);
@@ -176,7 +174,7 @@ impl Compaction<'_> {
                 return Ok(None);
             }
             if survey.expired.len() >= WAITING_MAX {
-                self.settle_tombstones(std::slice::from_mut(&mut survey), search_end).await;
+                self.settle_tombstones(std::slice::from_mut(&mut survey)).await;
             }
         }
         survey.forget_keys();
@@ -184,20 +182,17 @@ impl Compaction<'_> {
     }
 
     /// Decides about the expired tombstones that wait for a search, with one for each topic.
-    async fn settle_tombstones(&self, surveys: &mut [Survey<'_>], end: Instant) {
-        let stop = self.stop;
-        let is_late = move || stop() || Instant::now() >= end;
-
-        let mut topics = BTreeMap::<_, Vec<_>>::new();
+    async fn settle_tombstones(&self, surveys: &mut [Survey<'_>]) {
+        let mut topics = BTreeMap::new();
         for survey in surveys.iter_mut().filter(|survey| !survey.expired.is_empty()) {
             let round = survey.round;
             if let Some(search) = &round.search {
-                topics.entry((round.on.topic, &search.name)).or_default().extend(&mut survey.expired);
+                let (_, expired) = topics.entry(round.on.topic).or_insert((search, Vec::new()));
+                expired.extend(&mut survey.expired);
             }
         }
-        for ((id, name), expired) in topics {
-            let topic = TopicRef { name: name.clone(), id: Some(id) };
-            tombstones::search(&self.maintenance.fetch, topic, expired, &is_late).await;
+        for (id, (search, expired)) in topics {
+            tombstones::search(&self.maintenance.fetch, id, search, expired, self.stop).await;
         }
 
         for survey in surveys {

@@ -2,6 +2,7 @@
 //!
 //! Design: `docs/dev/design/key-reads.md`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -53,14 +54,16 @@ impl RangeScan {
 }
 
 impl Fetch {
-    /// Visits all records that a topic has now, also those of open transactions. Returns false if `is_late` has ended it before.
+    /// Visits all records that some partitions have now, also those of open transactions. Returns false if `stop` has ended it
+    /// before.
     ///
     /// # Errors
     /// Those of a fetch.
-    pub async fn scan_topic(
+    pub async fn scan_partitions(
         &self,
         topic: TopicRef,
-        is_late: &(dyn Fn() -> bool + Send + Sync),
+        partitions: &BTreeSet<PartitionIndex>,
+        stop: &(dyn Fn() -> bool + Send + Sync),
         visit: &mut (dyn FnMut(PartitionIndex, Offset, &Record) + Send),
     ) -> Result<bool, Problem> {
         let described = self.client.query(DescribeTopic { topic, with_offsets: true }).await?;
@@ -68,6 +71,9 @@ impl Fetch {
 
         let mut scans = Vec::new();
         for (partition, offsets) in (0..).map(PartitionIndex).zip(&described.offsets) {
+            if !partitions.contains(&partition) {
+                continue;
+            }
             let until = described.ends.get(partition.0 as usize).copied().unwrap_or(offsets.high_watermark);
             let range = StrayRange { partition, from: offsets.log_start, until, is_confirmed: true };
             scans.push(RangeScan { visibility: Visibility::Uncommitted, ..RangeScan::new(range) });
@@ -75,7 +81,7 @@ impl Fetch {
 
         loop {
             scans.retain(|scan| !scan.ends_at(scan.next));
-            if scans.is_empty() || is_late() {
+            if scans.is_empty() || stop() {
                 return Ok(scans.is_empty());
             }
             let scanning = self.scan(&topic, &mut scans, None, ROUND_BYTES_MAX, |scan, offset, record| {

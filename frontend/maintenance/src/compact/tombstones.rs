@@ -3,21 +3,20 @@
 //!
 //! Design: `docs/dev/design/key-compaction.md`.
 
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use carnax_core::id::PartitionIndex;
+use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::{moved_to, partition_of};
 use carnax_core::record::{Record, key_hash};
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_log::fetch::Fetch;
-use carnax_rpc::TopicRef;
-use tokio::time::Instant;
+use carnax_rpc::{TopicRef, TopicSearch};
+
+use crate::StopCheck;
 
 /// A search starts when so many tombstones wait for one. They take about 60 MiB.
 pub(super) const WAITING_MAX: usize = 1 << 20;
-/// The time for the searches of a plan, whose objects must be committed within `commit.deadline.ms`.
-pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_mins(5);
 
 /// A tombstone whose retention has passed.
 #[derive(Debug)]
@@ -53,13 +52,21 @@ impl ExpiredTombstone {
     }
 }
 
-/// Reads a topic, and finds out which of its tombstones are needed. All are if that fails, so that compaction continues.
+/// Reads the partitions that may have the keys of some tombstones, and finds out which of these are needed. All are if that
+/// fails, so that compaction continues.
+///
+/// It has no time limit, which would keep all tombstones of a large topic. The result cannot become outdated: a value that
+/// is appended meanwhile is newer than the tombstones.
 pub(super) async fn search(
     fetch: &Fetch,
-    topic: TopicRef,
+    id: TopicId,
+    topic: &TopicSearch,
     mut tombstones: Vec<&mut ExpiredTombstone>,
-    is_late: &(dyn Fn() -> bool + Send + Sync),
+    stop: StopCheck<'_>,
 ) {
+    let own = tombstones.iter().map(|tombstone| tombstone.partition).collect();
+    let partitions = sharing_keys(topic, &own);
+
     compute(|| tombstones.sort_unstable_by_key(|tombstone| tombstone.hash));
     let mut has_value = vec![false; tombstones.len()];
     let mut visit = |partition: PartitionIndex, offset: Offset, record: &Record| {
@@ -72,20 +79,53 @@ pub(super) async fn search(
         }
     };
 
-    let name = topic.name.clone();
-    let start = Instant::now();
-    match Box::pin(fetch.scan_topic(topic, is_late, &mut visit)).await {
+    let name = &topic.name;
+    let topic = TopicRef { name: name.clone(), id: Some(id) };
+    match Box::pin(fetch.scan_partitions(topic, &partitions, stop, &mut visit)).await {
         Ok(true) => {
             for (tombstone, has_value) in tombstones.into_iter().zip(has_value) {
                 tombstone.is_needed = has_value;
             }
         }
         Ok(false) => {
-            let elapsed = start.elapsed();
-            tracing::warn!(topic = %name, ?elapsed, "kept expired tombstones: the search for their keys did not finish");
+            tracing::warn!(topic = %name, "kept expired tombstones: the worker stopped during the search for their keys");
         }
         Err(problem) => {
             tracing::warn!(topic = %name, %problem, "kept expired tombstones: the search for their keys failed");
         }
+    }
+}
+
+/// The partitions that can share a key with another one among `own`.
+fn sharing_keys(topic: &TopicSearch, own: &BTreeSet<PartitionIndex>) -> BTreeSet<PartitionIndex> {
+    let modulus = topic.modulus.0.max(1);
+    let mut by_remainder = BTreeMap::<u32, Vec<PartitionIndex>>::new();
+    for partition in own {
+        by_remainder.entry(partition.0 % modulus).or_default().push(*partition);
+    }
+
+    let is_shared = |partition: &PartitionIndex| {
+        by_remainder.get(&(partition.0 % modulus)).is_some_and(|own| own != &[*partition])
+    };
+    (0..topic.partition_count).map(PartitionIndex).filter(is_shared).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_rpc::keys::KeyModulus;
+
+    use super::*;
+
+    #[test]
+    fn a_search_reads_only_the_partitions_that_can_have_the_keys() {
+        let searched = |modulus, own: &[u32]| {
+            let topic = TopicSearch { name: "t".parse().unwrap(), partition_count: 8, modulus };
+            let own = own.iter().copied().map(PartitionIndex).collect();
+            Vec::from_iter(sharing_keys(&topic, &own).into_iter().map(|partition| partition.0))
+        };
+
+        assert_eq!(searched(KeyModulus(4), &[1]), [5]);
+        assert_eq!(searched(KeyModulus(4), &[1, 5, 6]), [1, 2, 5]);
+        assert_eq!(searched(KeyModulus::UNKNOWN, &[3]), [0, 1, 2, 4, 5, 6, 7]);
     }
 }

@@ -289,8 +289,11 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
         slices.extend(source);
         ControlFlow::Continue(())
     });
-    let search = (tombstones_until > Offset::ZERO && topic.may_have_strays())
-        .then(|| TopicSearch { name: topic.name.clone(), partition_count: topic.partition_count() });
+    let search = (tombstones_until > Offset::ZERO && topic.may_have_strays()).then(|| TopicSearch {
+        name: topic.name.clone(),
+        partition_count: topic.partition_count(),
+        modulus: topic.key_modulus(),
+    });
     (!slices.is_empty()).then_some(CompactionRound {
         on,
         stamp: types.stamps_append_time(),

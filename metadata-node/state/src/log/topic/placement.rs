@@ -46,6 +46,13 @@ impl Topic {
         self.partition_count() > 1 && ranges.any(|range| !range.is_empty())
     }
 
+    /// The modulus of the keys of all records.
+    pub(crate) fn key_modulus(&self) -> KeyModulus {
+        let with_strays =
+            self.partitions.iter().filter(|own| !own.strays.within(own.log_start..own.end).is_empty());
+        with_strays.fold(KeyModulus(self.partition_count()), |modulus, own| modulus.and(own.strays.modulus))
+    }
+
     /// Notes the stray values that a partition is about to lose with its records below an offset.
     pub(crate) fn note_trim(
         &mut self,
