@@ -38,6 +38,8 @@ mod verifier;
 
 use std::path::PathBuf;
 
+use carnax_core::time::{Timestamp, Utc};
+
 pub use certificates::Certificates;
 pub use cluster::{ClusterTls, Part, TlsNetwork};
 pub use expiry::not_after;
@@ -86,6 +88,24 @@ pub enum TlsError {
         wanted: String,
         /// The names in the certificate.
         presented: String,
+    },
+    /// The certificate has expired, or is not valid yet.
+    #[error("certificate {} is valid from {} to {}, and the time is {}", path.display(), Utc(*from), Utc(*until), Utc(*now))]
+    Validity {
+        /// The path of the certificate.
+        path: PathBuf,
+        from: Timestamp,
+        until: Timestamp,
+        /// The wall clock of this machine.
+        now: Timestamp,
+    },
+    /// Servers with the same CA file would refuse the certificate.
+    #[error("certificate {} is not accepted by its CA file", path.display())]
+    Untrusted {
+        /// The path of the certificate.
+        path: PathBuf,
+        /// The cause.
+        source: rustls::Error,
     },
     /// Some settings are missing.
     #[error(transparent)]

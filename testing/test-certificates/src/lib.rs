@@ -70,6 +70,16 @@ impl Authority {
         self.sign(&params)
     }
 
+    /// Issues a certificate that is valid from the year 3000 on.
+    ///
+    /// # Panics
+    /// If a name is invalid.
+    pub fn issue_postdated(&self, names: &[&str]) -> Issued {
+        let mut params = params(names);
+        params.not_before = date_time_ymd(3000, 1, 1);
+        self.sign(&params)
+    }
+
     fn sign(&self, params: &CertificateParams) -> Issued {
         let key = KeyPair::generate().expect("a key can be made");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate can be signed");

@@ -56,6 +56,11 @@ impl ClusterTls {
     pub fn status(&self) -> TlsStatus {
         self.loaded.status()
     }
+
+    /// Why the certificate needs an operator: it is not valid, expires within `margin`, or its new files cannot be used.
+    pub fn fault(&self, margin: Duration) -> Option<String> {
+        self.loaded.fault(margin)
+    }
 }
 
 /// The role of the certificate's owner.

@@ -1,4 +1,4 @@
-//! Reads the expiry and the key of a certificate of any version, which rustls does not provide.
+//! Reads the validity and the key of a certificate of any version, which rustls does not provide.
 //!
 //! ```text
 //!  Certificate      SEQUENCE
@@ -8,6 +8,7 @@
 //!      subject SEQUENCE │ subjectPublicKeyInfo SEQUENCE { algorithm SEQUENCE, key BIT STRING }
 //! ```
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -17,10 +18,17 @@ use crate::der::{BIT_STRING, EXPLICIT, GENERALIZED_TIME, SEQUENCE, UTC_TIME, ele
 
 /// The end of the validity of a DER certificate; `None` if it cannot be parsed.
 pub fn not_after(certificate: &[u8]) -> Option<Timestamp> {
+    validity(certificate).map(|validity| *validity.end())
+}
+
+/// The period in which a DER certificate is valid; `None` if it cannot be parsed.
+pub(super) fn validity(certificate: &[u8]) -> Option<RangeInclusive<Timestamp>> {
     let (SEQUENCE, validity, _) = element(from_validity(certificate)?)? else { return None };
-    let (_, _, rest) = element(validity)?;
-    let (tag, time, _) = element(rest)?;
-    seconds(tag, time).map(|seconds| Timestamp::EPOCH.saturating_add(Duration::from_secs(seconds)))
+    let (start_tag, start, rest) = element(validity)?;
+    let (end_tag, end, _) = element(rest)?;
+
+    let time = |seconds| Timestamp::EPOCH.saturating_add(Duration::from_secs(seconds));
+    Some(time(seconds(start_tag, start).unwrap_or(0))..=time(seconds(end_tag, end)?))
 }
 
 /// The content of the algorithm identifier, and the key.

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use carnax_core::time::Timestamp;
+use carnax_core::time::{Timestamp, Utc};
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
@@ -94,10 +95,11 @@ struct State {
 struct InvalidFiles {
     /// `None` if a file could not be read.
     contents: Option<Contents>,
-    logged: bool,
+    /// The error, once it has lasted for two checks.
+    lasting_error: Option<String>,
 }
 
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 struct Contents {
     certificate: Vec<u8>,
     key: Vec<u8>,
@@ -117,6 +119,11 @@ impl LoadedCertificates {
         let contents = source.read()?;
         let (configs, expires) = source.make(&contents)?;
         let loaded = source.clock.wall();
+        // The files can be replaced without a restart, and the clock may be what is wrong.
+        if let Err(error) = source.check_validity(&contents, loaded) {
+            tracing::error!(%error, "peers will refuse this server: replace the certificate, or correct the clock");
+        }
+
         let state = State { configs: Arc::new(configs), contents, invalid: None, expires, loaded };
         Ok(Self { source, state: Mutex::new(state), handshakes_failed: AtomicU64::new(0) })
     }
@@ -133,6 +140,18 @@ impl LoadedCertificates {
         let handshakes_failed = self.handshakes_failed.load(Ordering::Relaxed);
         let state = self.lock();
         TlsStatus { expires: state.expires, loaded: state.loaded, handshakes_failed }
+    }
+
+    pub(super) fn fault(&self, margin: Duration) -> Option<String> {
+        let state = self.lock();
+        let now = self.source.clock.wall();
+        if let Err(error) = self.source.check_validity(&state.contents, now) {
+            return Some(chain(&error));
+        }
+
+        let ignored = state.invalid.as_ref().and_then(|invalid| invalid.lasting_error.clone());
+        let expires = state.expires.filter(|expires| expires.since(now) <= margin);
+        ignored.or_else(|| Some(format!("it expires at {}", Utc(expires?))))
     }
 
     /// Checks the files periodically until it is dropped.
@@ -155,7 +174,7 @@ impl LoadedCertificates {
             return;
         }
         let made = match read {
-            Ok(contents) => match self.source.make(&contents) {
+            Ok(contents) => match self.make_replacement(&contents) {
                 Ok(made) => Ok((made, contents)),
                 Err(error) => Err((error, Some(contents))),
             },
@@ -165,6 +184,20 @@ impl LoadedCertificates {
             Ok(((configs, expires), contents)) => self.replace(configs, expires, contents),
             Err((error, contents)) => self.report_invalid(&error, contents),
         }
+    }
+
+    /// Fails unless the files pass each check that the current ones pass. Those may fail one for a good reason: frontends can have
+    /// another CA than the nodes.
+    fn make_replacement(&self, contents: &Contents) -> Result<(Configs, Option<Timestamp>), TlsError> {
+        let made = self.source.make(contents)?;
+        let current = self.lock().contents.clone();
+        let now = self.source.clock.wall();
+        for check in [TlsSource::check_validity, TlsSource::check_trust] {
+            if check(&self.source, &current, now).is_ok() {
+                check(&self.source, contents, now)?;
+            }
+        }
+        Ok(made)
     }
 
     fn replace(&self, configs: Configs, expires: Option<Timestamp>, contents: Contents) {
@@ -177,18 +210,25 @@ impl LoadedCertificates {
     fn report_invalid(&self, error: &TlsError, contents: Option<Contents>) {
         let mut state = self.lock();
         let previous = state.invalid.take().filter(|previous| previous.contents == contents);
-        let logged = previous.is_some();
-        if previous.is_some_and(|previous| !previous.logged) {
+        let lasting_error = previous.is_some().then(|| format!("new files are ignored: {}", chain(error)));
+        if previous.is_some_and(|previous| previous.lasting_error.is_none()) {
             tracing::error!(
                 error = chain(error),
                 "new certificates are invalid, continuing with the old ones"
             );
         }
-        state.invalid = Some(InvalidFiles { contents, logged });
+        state.invalid = Some(InvalidFiles { contents, lasting_error });
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Member {
+    fn verifier(&self, roots: Arc<RootCertStore>) -> Result<MemberVerifier, rustls::Error> {
+        MemberVerifier::new(roots, self.names.clone(), provider())
+            .map_err(|error| rustls::Error::General(error.to_string()))
     }
 }
 
@@ -257,8 +297,7 @@ impl TlsSource {
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
     ) -> Result<Configs, rustls::Error> {
-        let verifier = MemberVerifier::new(Arc::clone(&roots), member.names.clone(), provider())
-            .map_err(|error| rustls::Error::General(error.to_string()))?;
+        let verifier = member.verifier(Arc::clone(&roots))?;
         let mut server = ServerConfig::builder_with_details(provider(), self.time())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::new(verifier))
@@ -285,6 +324,28 @@ impl TlsSource {
         let presented = presented(certificate, own);
         let presented = if presented.is_empty() { "none".to_owned() } else { presented.join(", ") };
         Err(TlsError::Name { path, wanted: own.to_str().into_owned(), presented })
+    }
+
+    fn check_validity(&self, contents: &Contents, now: Timestamp) -> Result<(), TlsError> {
+        let chain = files::chain(&self.files.cert, &contents.certificate)?;
+        let Some(validity) = expiry::validity(&chain[0]).filter(|validity| !validity.contains(&now)) else {
+            return Ok(());
+        };
+        let (from, until) = validity.into_inner();
+        Err(TlsError::Validity { path: self.files.cert.clone(), from, until, now })
+    }
+
+    /// Verifies the certificate of a member as its peers do.
+    fn check_trust(&self, contents: &Contents, now: Timestamp) -> Result<(), TlsError> {
+        let Some((member, ca)) = self.member().zip(contents.ca.as_ref()) else { return Ok(()) };
+        let chain = files::chain(&self.files.cert, &contents.certificate)?;
+        let roots = Arc::new(files::roots(&member.ca, ca)?);
+
+        let now = UnixTime::since_unix_epoch(now.since(Timestamp::EPOCH));
+        let verified = member
+            .verifier(roots)
+            .and_then(|verifier| verifier.verify_client_cert(&chain[0], &chain[1..], now));
+        verified.map(drop).map_err(|source| TlsError::Untrusted { path: self.files.cert.clone(), source })
     }
 
     fn time(&self) -> Arc<dyn TimeProvider> {

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_test_certificates::{Authority, Files, Issued};
 use rustls::pki_types::ServerName;
@@ -241,33 +242,55 @@ async fn authorities_and_certificates_are_replaced_without_interruption() {
 #[tokio::test]
 async fn invalid_files_do_not_replace_valid_ones() {
     let ca = Authority::new("ca");
-    let server = Member::new(&ca.issue(&[NODE]), &[&ca], "blue", Part::Node);
+    let issued = ca.issue(&[NODE]);
+    let server = Member::new(&issued, &[&ca], "blue", Part::Node);
     let (address, _peers) = echo(&server.network()).await;
     let client = Member::new(&ca.issue(&[FRONTEND]), &[&ca], "blue", Part::Frontend);
     let before = server.tls.status();
-    let breakages: [&dyn Fn(); 5] = [
+    let breakages: [&dyn Fn(); 9] = [
         &|| std::fs::write(&server.files.cert, "no certificate").unwrap(),
         &|| std::fs::write(&server.files.cert, ca.issue(&[NODE]).certificate).unwrap(),
         &|| server.files.put(&ca.issue(&[FRONTEND])).unwrap(),
+        &|| server.files.put(&ca.issue_expired(&[NODE])).unwrap(),
+        &|| server.files.put(&ca.issue_postdated(&[NODE])).unwrap(),
+        &|| server.files.put(&Authority::new("other").issue(&[NODE])).unwrap(),
+        &|| server.files.trust(&[&Authority::new("other")]).unwrap(),
         &|| std::fs::write(&server.files.ca, "").unwrap(),
         &|| std::fs::remove_file(&server.files.key).unwrap(),
     ];
     for breakage in breakages {
+        server.files.put(&issued).unwrap();
+        server.files.trust(&[&ca]).unwrap();
+        server.tls.loaded.reload();
+        assert_eq!(server.tls.fault(Duration::ZERO), None);
+
         breakage();
         server.tls.loaded.reload();
         server.tls.loaded.reload();
         assert_eq!(try_talk(&client.network(), &address).await, Ok(()));
         assert_eq!(server.tls.status(), before);
+        assert!(server.tls.fault(Duration::ZERO).unwrap().starts_with("new files are ignored"));
     }
-    // Changes are detected without an explicit call.
-    let fresh = tokio::spawn(server.tls.clone().keep_fresh(std::time::Duration::from_millis(10)));
-    server.files.put(&ca.issue_expired(&[NODE])).unwrap();
-    server.files.trust(&[&ca]).unwrap();
-    while server.tls.status().expires == before.expires {
-        tokio::task::yield_now().await;
-    }
+}
+
+#[tokio::test]
+async fn a_server_that_starts_with_an_expired_certificate_names_it_and_takes_a_new_one() {
+    let ca = Authority::new("ca");
+    let server = Member::new(&ca.issue_expired(&[NODE]), &[&ca], "blue", Part::Node);
+    let (address, _peers) = echo(&server.network()).await;
+    let client = Member::new(&ca.issue(&[FRONTEND]), &[&ca], "blue", Part::Frontend);
     let error = try_talk(&client.network(), &address).await.unwrap_err();
     assert!(error.contains("expired"), "{error}");
+    assert!(server.tls.fault(Duration::ZERO).unwrap().contains("to 2021-01-01"));
+
+    // Changes are detected without an explicit call.
+    let fresh = tokio::spawn(server.tls.clone().keep_fresh(Duration::from_millis(10)));
+    server.files.put(&ca.issue(&[NODE])).unwrap();
+    while server.tls.fault(Duration::ZERO).is_some() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(try_talk(&client.network(), &address).await, Ok(()));
+    assert!(server.tls.fault(Duration::MAX).unwrap().starts_with("it expires at"));
     fresh.abort();
 }
 
