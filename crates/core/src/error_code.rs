@@ -161,6 +161,10 @@ error_codes! {
     NotLeader = "not_leader", 503, true, None;
     /// The change was sent but not answered; it may have been applied.
     OutcomeUnknown = "outcome_unknown", 504, true, Possible;
+    /// The disk of the metadata leader is nearly full, and no other node has taken over.
+    DiskFull = "disk_full", 503, true, None;
+    /// The clocks of the metadata nodes and the object store do not agree on the time.
+    ClockUncertain = "clock_uncertain", 503, true, None;
 }
 
 impl fmt::Display for ErrorCode {

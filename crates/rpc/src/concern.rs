@@ -50,6 +50,7 @@ kinds! {
     Upgrade = "upgrade",
     Fenced = "fenced",
     Clock = "clock",
+    Certificate = "certificate",
     ObjectStore = "object_store",
     LifecycleRule = "lifecycle_rule",
     Audit = "audit",
@@ -201,8 +202,12 @@ pub struct ConcernList {
 }
 
 /// Returns what only the called node knows about itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DescribeNodeHealth {}
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribeNodeHealth {
+    /// Whether the node first tries its object store. Otherwise it reports the result of its last attempt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub probes_store: bool,
+}
 
 /// The reply to [`DescribeNodeHealth`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -146,6 +146,7 @@ settings! {
     "commit.deadline.ms" => commit_deadline: Duration = limits::COMMIT_DEADLINE, level 4, 1_000..=limits::COMMIT_DEADLINE.as_secs() * 1_000;
     "compact.interval.ms" => compact_interval: Duration = limits::COMPACT_INTERVAL, level 5, 1_000..=366 * DAY;
     "delete.grace.ms" => delete_grace: Duration = limits::DELETE_GRACE, level 5, 1_000..=366 * DAY;
+    "delete.late.by.ms" => delete_late_by: Duration = Duration::from_mins(15), level 17, 0..=i64::MAX.unsigned_abs();
     /// A log time, or 0.
     "delete.late.until.ms" => delete_late_until: u64 = 0, level 17, 0..=i64::MAX.unsigned_abs();
     /// A log time, or 0.

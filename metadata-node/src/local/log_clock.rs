@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{State, is_time_known};
+use carnax_metadata_state::is_time_known;
 use carnax_rpc::concern::ClockOffset;
 
 pub(crate) use witness::{Dispute, Reading, Witness};
@@ -36,6 +36,8 @@ const SMALL_STEP: Duration = Duration::from_secs(1);
 const LATENCY: Duration = Duration::from_millis(250);
 /// The error from rounding, and from reading two clocks one after the other.
 const PRECISION: Duration = Duration::from_millis(10);
+/// How far the store may hold log time behind the voters while commands store it.
+const LATENESS_MAX: Duration = Duration::from_mins(15);
 /// While log time is ahead, it loses one part in this many.
 const SLOWDOWN: u32 = 10;
 
@@ -217,9 +219,7 @@ impl LogClock {
         let counted = Timestamp::EPOCH.saturating_add(self.counted);
         self.behind.current > ClockOffset::TOLERANCE
             || self.unwitnessed > Some(counted)
-            || self
-                .dispute()
-                .is_some_and(|dispute| self.latest(dispute).since(counted) > State::LOG_TIME_LATENESS_MAX)
+            || self.dispute().is_some_and(|dispute| self.latest(dispute).since(counted) > LATENESS_MAX)
     }
 
     /// The latest time that may be the right one. After a downtime, a late store looks the same as voters that are ahead.

@@ -103,9 +103,9 @@ impl Checks {
             let Some(channel) = before.remove(&node.address).or_else(connect) else { continue };
             self.channels.insert(node.address.clone(), channel.clone());
             let id = node.node;
-            calls.push(
-                async move { Some((id, channel.call(DescribeNodeHealth {}, QUERY_TIMEOUT).await.ok()?)) },
-            );
+            calls.push(async move {
+                Some((id, channel.call(DescribeNodeHealth::default(), QUERY_TIMEOUT).await.ok()?))
+            });
         }
         join_all(calls).await.into_iter().flatten().collect()
     }

@@ -104,10 +104,6 @@ impl Default for State {
 }
 
 impl State {
-    /// How far log time may be behind a disputed clock while the leader accepts appends. Stores refuse the signatures of clocks
-    /// with a larger error.
-    pub const LOG_TIME_LATENESS_MAX: Duration = Duration::from_secs(15 * 60);
-
     /// A clone for readers, without the Kafka producers. While only views exist, each batch changes its sequence in place.
     ///
     /// [`snapshot::write`](crate::snapshot::write) refuses a view. Applying an entry to it, checking its invariants and
@@ -134,16 +130,21 @@ impl State {
         self.deletions_paused_at().map_or(now, |paused| paused.min(now))
     }
 
-    /// The time by which records, rows and tombstones with this retention expire. It is [`Self::LOG_TIME_LATENESS_MAX`] before the
+    /// The time by which records, rows and tombstones with this retention expire. It is [`Self::late_by`] before the
     /// [deletion time](Self::deletion_time) until the retention has passed for all that may have got a late time.
     pub(crate) fn retention_time(&self, now: Timestamp, retention: Option<Duration>) -> Timestamp {
         let time = self.deletion_time(now);
         let late_records = self.late_until().zip(retention);
         if late_records.is_some_and(|(until, retention)| time.saturating_sub(retention) <= until) {
-            time.saturating_sub(Self::LOG_TIME_LATENESS_MAX)
+            time.saturating_sub(self.late_by())
         } else {
             time
         }
+    }
+
+    /// The setting `delete.late.by.ms`: how far log time may have been behind the right time.
+    pub fn late_by(&self) -> Duration {
+        self.settings.typed.delete_late_by
     }
 
     /// The setting `delete.late.until.ms`: until then, log time may have been behind the right time.

@@ -44,7 +44,7 @@ async fn assert_waits(cluster: &TestCluster, nodes: &[usize], reason: &str) {
         let channel = cluster.channel(node);
         assert!(cluster.readiness(node).await.starts_with("HTTP/1.1 503"));
         assert_eq!(channel.call(DescribeCluster {}, TIMEOUT).await.unwrap().leader, None);
-        let health = channel.call(DescribeNodeHealth {}, TIMEOUT).await.unwrap();
+        let health = channel.call(DescribeNodeHealth::default(), TIMEOUT).await.unwrap();
         assert!(
             health.concerns.iter().any(|concern| concern.sentence(true, true).contains(reason)),
             "{health:?}"

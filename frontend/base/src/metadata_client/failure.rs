@@ -76,6 +76,8 @@ pub fn is_node_error(code: ErrorCode) -> bool {
             | ErrorCode::Draining
             | ErrorCode::OutcomeUnknown
             | ErrorCode::TooManyRequests
+            | ErrorCode::DiskFull
+            | ErrorCode::ClockUncertain
     )
 }
 

@@ -235,7 +235,9 @@ async fn query_other_nodes(
 
 /// What a node without a leader waits for, as the end of a sentence. Causes are for administrators, who find them in its log.
 async fn waits_of(client: &MetadataClient, address: &str) -> String {
-    let Ok(health) = client.query_node(address, DescribeNodeHealth {}).await else { return String::new() };
+    let Ok(health) = client.query_node(address, DescribeNodeHealth::default()).await else {
+        return String::new();
+    };
     health.concerns.iter().flat_map(|concern| [": ".to_owned(), concern.sentence(false, false)]).collect()
 }
 

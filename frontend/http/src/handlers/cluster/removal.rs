@@ -15,9 +15,11 @@ use crate::handlers::topics::removal::expired_audit_records;
 const PAGE_GROUPS: u32 = 1_000;
 const ENDS_PAUSE: &str =
     "deletions resume earlier, and remove everything that has expired during their pause";
+const EXPIRES_LATE_RECORDS: &str = "records that were appended while the clocks disagreed can expire early";
 /// The settings whose reduction removes something that cannot be counted.
-const NOTES: [(&str, &str); 5] = [
-    ("delete.late.until.ms", "records that were appended while the clocks disagreed can expire early"),
+const NOTES: [(&str, &str); 6] = [
+    ("delete.late.by.ms", EXPIRES_LATE_RECORDS),
+    ("delete.late.until.ms", EXPIRES_LATE_RECORDS),
     ("delete.paused.at.ms", ENDS_PAUSE),
     ("delete.paused.until.ms", ENDS_PAUSE),
     ("delete.grace.ms", "objects of earlier times are deleted, which `restore --until` needs"),
