@@ -89,6 +89,11 @@ pub struct Settings {
     #[arg(long, env = "CARNAX_SKIP_ENTRY", value_delimiter = ',', value_name = "INDEX,…")]
     pub skip_entry: Vec<u64>,
 
+    /// Take part in elections although the bucket cannot be read, and ignore the clock of the object store. Use it only when
+    /// the status gives this advice, and see --dry-run first.
+    #[arg(long, env = "CARNAX_OVERRIDE_BUCKET")]
+    pub override_bucket: bool,
+
     /// Serve the HTTP port with TLS, using the certificate of --tls-cert. Clients need no certificate.
     #[arg(long, env = "CARNAX_HTTP_TLS")]
     pub http_tls: bool,
@@ -178,6 +183,7 @@ impl Settings {
             memory_bytes: None,
             feature_level_max: None,
             skip_entry: Vec::new(),
+            override_bucket: false,
             http_tls: false,
             hosts: AllowedHosts::default(),
             backup: BackupSettings::off(),

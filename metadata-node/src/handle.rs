@@ -12,6 +12,7 @@ mod classic_groups;
 mod cluster;
 mod commit_feed;
 mod concerns;
+mod fitness;
 mod floor;
 mod groups;
 mod jobs;
@@ -44,9 +45,11 @@ use carnax_metadata_state::answer::ObjectTopics;
 use carnax_metadata_state::{Command, CommandRequest, FeatureLevel, Reply, State, check_fence, fenced};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
+use carnax_platform::tls::ClusterTls;
 use carnax_rpc::Call;
 use tokio::time::Instant;
 
+pub(crate) use self::fitness::PROBE_TIMEOUT;
 use crate::local::activity::RecentActivity;
 use crate::local::concerns::Findings;
 use crate::local::disk_space::DiskSpace;
@@ -88,7 +91,7 @@ struct Inner {
     bucket_address: tokio::sync::OnceCell<String>,
     /// The last mark in the bucket, and when its write began. One write runs at a time.
     last_mark: tokio::sync::Mutex<Option<(u64, Instant)>>,
-    /// Whether a request of the leader to the bucket has failed or is slow.
+    /// Whether a request to the bucket has failed or is slow.
     is_bucket_in_doubt: AtomicBool,
     metrics: Metrics,
     disk_space: DiskSpace,
@@ -131,6 +134,9 @@ pub(crate) struct HandleParts {
     pub(crate) frontends: Frontends,
     pub(crate) stamper: Stamper,
     pub(crate) server_key: Arc<KnownKey>,
+    pub(crate) tls: Option<ClusterTls>,
+    /// The option `--override-bucket`.
+    pub(crate) overrides_bucket: bool,
     /// The intended number of voters, on the node that has created the cluster.
     pub(crate) bootstrap_voters: Option<u32>,
     pub(crate) cluster: ClusterId,
@@ -243,7 +249,7 @@ impl Handle {
     ///
     /// Dropping the future does not withdraw the command.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, Problem> {
-        self.counted(self.disk_space().check())?;
+        self.counted(self.check_disk())?;
         if !self.has_floor() {
             self.counted(Box::pin(self.check_below_floor(&command)).await)?;
         }

@@ -43,3 +43,4 @@ pub use startup::components::Components;
 pub use startup::identity::{Disk, IdentityError, MemoryNodeDisk, Space};
 pub use startup::pairing::Pairing;
 pub use tasks::backup::{BackupMode, BackupSettings, VaultError};
+pub use tasks::start_check::preview_override;

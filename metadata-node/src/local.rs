@@ -4,6 +4,7 @@ pub(crate) mod activity;
 pub(crate) mod concerns;
 pub(crate) mod deletion_pause;
 pub(crate) mod disk_space;
+pub(crate) mod fitness;
 pub(crate) mod frontends;
 pub(crate) mod group_sessions;
 pub(crate) mod job_scan;

@@ -54,6 +54,10 @@ struct Arguments {
     #[command(flatten)]
     settings: Settings,
 
+    /// Show which checks --override-bucket would skip, and exit.
+    #[arg(long, requires = "override_bucket", help_heading = None)]
+    dry_run: bool,
+
     /// Bytes of log after which a snapshot is written, for tests and benchmarks.
     #[arg(long, hide = true, value_parser = clap::value_parser!(u64).range(1_024..))]
     snapshot_log_bytes: Option<u64>,
@@ -162,6 +166,10 @@ async fn run() -> anyhow::Result<()> {
         queues: Arc::new(SqsQueues::default()),
         disk: Disk::Directory(settings.dir.clone()),
     };
+    if arguments.dry_run {
+        return Output::Text.print(&carnax_metadata_node::preview_override(&components).await?);
+    }
+
     let shutdown = cancelled_by_signal()?;
     let listening = |addresses: carnax_metadata_node::Listening| {
         tracing::info!(node = %addresses.node, http = %addresses.http, "listening");

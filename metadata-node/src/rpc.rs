@@ -130,7 +130,6 @@ fn cluster(router: Router, handle: &Handle) -> Router {
     let router = unary! {
         router, handle;
         rpc::bucket::MarkBucket => mark_bucket,
-        rpc::bucket::ProbeBucket => probe_bucket,
         rpc::AddNode => add_node,
         rpc::RemoveNode => remove_node,
         rpc::TransferLeadership => transfer_leadership,

@@ -84,6 +84,8 @@ struct State {
     bytes_read: u64,
     script: BTreeMap<Verb, VecDeque<Fault>>,
     denied: Vec<Verb>,
+    /// The start of the keys for which these are denied.
+    denied_prefix: String,
     rates: FaultRates,
     random: u64,
     /// The retries that callers can take; `None`: those of the inner store.
@@ -120,7 +122,14 @@ impl<S: ObjectStore> FaultStore<S> {
 
     /// Fails all calls of these operations with `Denied`. Replaces the previous list.
     pub fn deny(&self, verbs: &[Verb]) {
-        self.state().denied = verbs.to_vec();
+        self.deny_in("", verbs);
+    }
+
+    /// As [`deny`](Self::deny), but only for the keys with a prefix.
+    pub fn deny_in(&self, prefix: &str, verbs: &[Verb]) {
+        let mut state = self.state();
+        state.denied = verbs.to_vec();
+        prefix.clone_into(&mut state.denied_prefix);
     }
 
     /// Limits the retries that callers can [take](ObjectStore::take_retry) from now on.
@@ -171,7 +180,7 @@ impl<S: ObjectStore> FaultStore<S> {
     ) -> Result<T, ObjectStoreError> {
         let Fault { delay, delay_after, failure } = self.state().next(verb);
         wait(delay).await;
-        if self.state().denied.contains(&verb) {
+        if self.state().denies(verb, key) {
             return Err(ObjectStoreError::denied(verb, key, injected()));
         }
         match failure {
@@ -193,6 +202,10 @@ impl<S: ObjectStore> FaultStore<S> {
 }
 
 impl State {
+    fn denies(&self, verb: Verb, key: &str) -> bool {
+        self.denied.contains(&verb) && key.starts_with(&self.denied_prefix)
+    }
+
     fn next(&mut self, verb: Verb) -> Fault {
         *self.calls.entry(verb).or_default() += 1;
         if let Some(fault) = self.script.get_mut(&verb).and_then(VecDeque::pop_front) {

@@ -31,16 +31,7 @@ pub struct Marks {
     pub marks: Vec<u64>,
 }
 
-/// Asks a node whether it can read and write the bucket. The leader calls this when it cannot.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProbeBucket {}
-
 calls! {
     made by Frontends:
     MarkBucket => BucketMarked;
-}
-
-calls! {
-    made by Nodes:
-    ProbeBucket => ();
 }

@@ -53,6 +53,7 @@ kinds! {
     Certificate = "certificate",
     ObjectStore = "object_store",
     LifecycleRule = "lifecycle_rule",
+    Override = "override",
     Audit = "audit",
     Flush = "flush",
     Merge = "merge",
@@ -161,15 +162,7 @@ impl Concern {
             let problem = format!("the backup is {seconds} s behind, which a restore would lose");
             add(Kind::Backup, problem, "see the log of the leader");
         }
-        concerns.extend(Self::of_disk(status));
         concerns
-    }
-
-    /// The concern about the disk of the node that has answered.
-    pub fn of_disk(status: &ClusterStatus) -> Option<Self> {
-        let node = status.answered_by.filter(|_| status.disk_full)?;
-        let problem = format!("disk of metadata node {node} nearly full: no writes are accepted");
-        Some(Self::new(Kind::DiskFull, problem, "enlarge the volume"))
     }
 
     /// The sentence for a caller who may or may not see the name of the subject, and the cause.

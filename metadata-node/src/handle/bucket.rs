@@ -10,7 +10,7 @@ use carnax_core::cluster_document::{self, BYTES_MAX, FORMAT_VERSION};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStoreError, address};
-use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks, ProbeBucket};
+use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
 use carnax_rpc::concern::{Concern, Kind};
 use tokio::time::Instant;
 
@@ -40,15 +40,15 @@ impl Handle {
     }
 
     /// Fails unless this node can read and write the bucket of its cluster. It changes no object.
-    pub(crate) async fn probe_bucket(&self, _: ProbeBucket) -> Result<(), Problem> {
-        self.check_identity().await.map_err(unmarked)?;
+    pub(super) async fn probe_bucket(&self) -> Result<(), BootstrapError> {
+        self.check_identity().await?;
         match self.store().put_if_absent(MARKS, encode(Vec::new()).into()).await {
             Ok(()) | Err(ObjectStoreError::AlreadyExists { .. }) => Ok(()),
-            Err(error) => Err(unmarked(error.into())),
+            Err(error) => Err(error.into()),
         }
     }
 
-    /// Makes a leader check whether [another node should lead](crate::tasks::hand_over).
+    /// Makes this node check whether it is still [fit to lead](crate::tasks::hand_over).
     pub(crate) fn doubt_bucket(&self) {
         self.0.is_bucket_in_doubt.store(true, Ordering::Relaxed);
     }

@@ -43,7 +43,7 @@ impl Handle {
 
     /// Lets every node compute the checksum of its state at the same log entry.
     pub(crate) async fn checkpoint_state(&self, _: CheckpointState) -> Result<StateCheckpoint, Problem> {
-        self.counted(self.disk_space().check())?;
+        self.counted(self.check_disk())?;
         let applied = self.counted(self.raft().checkpoint(DEADLINE).await)?;
         Ok(StateCheckpoint { applied })
     }
@@ -137,7 +137,9 @@ impl Handle {
         if status.leadership.leads && self.0.admin_token_pending.load(Ordering::Relaxed) {
             reasons.push("the configured administrator token is not created yet".to_owned());
         }
-        reasons.extend(self.disk_space().shortage());
+        reasons.extend(
+            self.disk_space().shortage().map(|shortage| format!("the disk is nearly full: {shortage}")),
+        );
         reasons
     }
 }

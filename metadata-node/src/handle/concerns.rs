@@ -33,9 +33,15 @@ impl Handle {
         Ok(ConcernList { concerns: self.concerns(), standby: self.standby_report() })
     }
 
-    pub(crate) async fn describe_node_health(&self, _: DescribeNodeHealth) -> Result<NodeHealth, Problem> {
-        let concerns =
-            Concern::of_disk(&self.cluster_status()).into_iter().chain(self.own_concerns()).collect();
+    pub(crate) async fn describe_node_health(
+        &self,
+        request: DescribeNodeHealth,
+    ) -> Result<NodeHealth, Problem> {
+        if request.probes_store {
+            self.probe_store().await;
+        }
+
+        let concerns = self.own_concerns();
         let unreached = self.raft().unreached_voters(PROBE_TIMEOUT).await;
         Ok(NodeHealth {
             applied: self.raft().state().applied,
@@ -207,6 +213,8 @@ impl Handle {
             .chain(log_cut)
             .chain(self.start_concern())
             .chain(self.floor_concern())
+            .chain(self.fitness_concerns())
+            .chain(self.override_concern())
             .collect()
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{MutexGuard, PoisonError};
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{State, check_open, fenced};
-use carnax_rpc::concern::Concern;
+use carnax_rpc::concern::{Concern, Kind};
 
 use super::Handle;
 use crate::local::start_findings::{StartFindings, short_log};
@@ -13,6 +13,23 @@ use crate::local::start_findings::{StartFindings, short_log};
 impl Handle {
     pub(crate) fn start_findings(&self) -> MutexGuard<'_, StartFindings> {
         self.0.start_findings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The option `--override-bucket`.
+    pub(crate) fn overrides_bucket(&self) -> bool {
+        self.0.parts.overrides_bucket
+    }
+
+    /// The option would also skip the checks at the next incident, so it must not stay.
+    pub(super) fn override_concern(&self) -> Option<Concern> {
+        self.overrides_bucket().then(|| {
+            let problem = format!("metadata node {} runs with --override-bucket", self.raft().id());
+            Concern::new(
+                Kind::Override,
+                problem,
+                "repair the object store, and restart the node without the option",
+            )
+        })
     }
 
     /// Fails if the state is below the floor, is fenced, or lacks the fence that the bucket has requested.

@@ -52,7 +52,10 @@ impl Handle {
         if !self.stamper().with(|clock, own| clock.is_current(own)) {
             self.compare_clocks();
         }
-        self.stamper().with(|clock, own| Some(clock.stamp(own).saturating_sub(clock.ahead()?)))
+        self.stamper().with(|clock, own| {
+            let ahead = clock.ahead().filter(|_| !clock.is_unresolved())?;
+            Some(clock.stamp(own).saturating_sub(ahead))
+        })
     }
 
     /// Corrects log time by the clocks of the voters.
@@ -135,7 +138,7 @@ impl Handle {
                 break;
             }
             // Neither lets the leader store a pause of deletions.
-            self.disk_space().check()?;
+            self.check_disk()?;
             self.check_open(&self.raft().state().state)?;
 
             // A frontend would give up before a refusal that has waited, and report an unknown outcome.
@@ -143,7 +146,7 @@ impl Handle {
             if is_disputed || self.findings().witness_failure.is_some() || started.elapsed() >= STEP_TIMEOUT {
                 let detail = "log time is behind, and waits for the metadata nodes and the object store to agree on the \
                     time: retry; if this lasts, check their clocks, and see `carnax cluster status`";
-                return Err(Problem::new(ErrorCode::Unavailable, detail));
+                return Err(self.refusal(ErrorCode::ClockUncertain, detail));
             }
             tokio::time::sleep(STEP_POLL).await;
         }

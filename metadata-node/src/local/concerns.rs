@@ -57,6 +57,8 @@ pub(crate) struct Findings {
     pub(crate) standby_level_max: Option<FeatureLevel>,
     /// Why this node could not read the clock of the object store at its last attempt.
     pub(crate) witness_failure: Option<String>,
+    /// Why the last probe of the object store has failed.
+    pub(crate) store_failure: Option<String>,
     /// That the bucket has no identity, and this node cannot write it again.
     pub(crate) lost_identity: Option<Concern>,
     /// That lifecycle rules delete or archive objects, according to the last check of this node.

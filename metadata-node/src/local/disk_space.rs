@@ -3,9 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
-
 use crate::startup::identity::Space;
 
 /// The default of `--disk-free-min`: this many bytes, or this fraction of the disk if that is less.
@@ -13,7 +10,6 @@ const FREE_MIN_BYTES: u64 = 1 << 30;
 const FREE_MIN_SHARE: u64 = 20;
 /// A full disk has room again when this fraction of the minimum is free in addition, so that the state does not flap.
 const RECOVERY_SHARE: u64 = 8;
-const RETRY_AFTER_SECONDS: u64 = 1;
 
 /// The free space at the last measurement. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -31,25 +27,11 @@ impl DiskSpace {
         self.0.full.load(Ordering::Relaxed)
     }
 
-    /// Why nothing is proposed; none if there is enough space.
+    /// The free and the required space; none if there is enough space.
     pub(crate) fn shortage(&self) -> Option<String> {
         let free = self.0.free.load(Ordering::Relaxed);
         let required = self.0.required.load(Ordering::Relaxed);
-        self.is_full().then(|| {
-            format!(
-                "the disk of this metadata node is nearly full: {free} bytes free, {required} required \
-                 (--disk-free-min)"
-            )
-        })
-    }
-
-    /// Refuses a proposal while the disk is full.
-    pub(crate) fn check(&self) -> Result<(), Problem> {
-        match self.shortage() {
-            None => Ok(()),
-            Some(reason) => Err(Problem::new(ErrorCode::Unavailable, reason)
-                .with(|facts| facts.retry_after_seconds = Some(RETRY_AFTER_SECONDS))),
-        }
+        self.is_full().then(|| format!("{free} bytes free, {required} required (--disk-free-min)"))
     }
 
     /// Stores a measurement and returns whether the disk became full or has room again.
@@ -79,10 +61,10 @@ mod tests {
         };
         assert!(!is_full_with(GIB, 100 * GIB, None));
         assert!(is_full_with(GIB - 1, 100 * GIB, None));
-        assert!(disk.check().unwrap_err().detail.contains("nearly full"));
+        assert!(disk.shortage().unwrap().contains("--disk-free-min"));
         assert!(is_full_with(GIB + GIB / 8 - 1, 100 * GIB, None), "no flapping");
         assert!(!is_full_with(GIB + GIB / 8, 100 * GIB, None));
-        assert!(disk.check().is_ok());
+        assert_eq!(disk.shortage(), None);
         assert!(!is_full_with(GIB / 20, GIB, None), "a twentieth of a small disk");
         assert!(is_full_with(GIB / 20 - 1, GIB, None));
         assert!(!is_full_with(0, GIB, Some(0)), "check disabled");

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
+use carnax_metadata_state::deliberate_bugs::{DeliberateBug, makes};
 use carnax_metadata_state::is_time_known;
 use carnax_rpc::concern::ClockOffset;
 
@@ -190,15 +191,15 @@ impl LogClock {
         self.witness.dispute(voters).or_else(|| self.witness.ahead_of(voters).filter(|_| is_unconfirmed))
     }
 
-    /// Whether the records that are appended may get a late time; `None` while that is unknown, or appends are refused.
-    pub(crate) fn may_be_late(&self) -> Option<bool> {
+    /// How late the time of appended records may be; `None` while that is unknown, or appends are refused.
+    pub(crate) fn lateness(&self) -> Option<Duration> {
         self.ahead()?;
         match self.dispute() {
             Some(dispute) => {
                 let lateness = self.latest(dispute).since(Timestamp::EPOCH.saturating_add(self.counted));
-                Some(lateness > ClockOffset::TOLERANCE)
+                Some(if lateness > ClockOffset::TOLERANCE { lateness } else { Duration::ZERO })
             }
-            None => (self.has_agreed && !matches!(self.witness, Witness::Unknown)).then_some(false),
+            None => (self.has_agreed && !matches!(self.witness, Witness::Unknown)).then_some(Duration::ZERO),
         }
     }
 
@@ -219,7 +220,22 @@ impl LogClock {
         let counted = Timestamp::EPOCH.saturating_add(self.counted);
         self.behind.current > ClockOffset::TOLERANCE
             || self.unwitnessed > Some(counted)
-            || self.dispute().is_some_and(|dispute| self.latest(dispute).since(counted) > LATENESS_MAX)
+            || self.dispute().is_some_and(|dispute| self.held_back(dispute).since(counted) > LATENESS_MAX)
+    }
+
+    /// The time that log time may have to reach, but for a dispute. If the voters agree with log time, the store alone cannot
+    /// make it wrong. If they are undecided, the store shows how late it is.
+    fn held_back(&self, dispute: Dispute) -> Timestamp {
+        if self.is_undecided || makes(DeliberateBug::StoreClockStopsAppends) {
+            self.latest(dispute)
+        } else {
+            self.latest(dispute).min(dispute.voters)
+        }
+    }
+
+    /// Whether the store contradicts the voters, and nothing shows which of them is wrong.
+    pub(crate) fn is_unresolved(&self) -> bool {
+        !self.has_agreed && self.dispute().is_some()
     }
 
     /// The latest time that may be the right one. After a downtime, a late store looks the same as voters that are ahead.

@@ -46,7 +46,7 @@ enum Outcome {
 /// The expected outcome, independent of the rules in the code.
 fn expected(path: &str, caller: &str) -> Outcome {
     let name = path.rsplit('/').next().unwrap();
-    let only_of_nodes = name.starts_with("Raft") || ["ProbeBucket", "ShareUpgradeWait"].contains(&name);
+    let only_of_nodes = name.starts_with("Raft") || name == "ShareUpgradeWait";
     let of_nodes =
         only_of_nodes || ["AddNode", "DescribeCluster", "DescribeNodeHealth", "ReportUsage"].contains(&name);
     let of_frontends = !only_of_nodes;
@@ -135,7 +135,7 @@ async fn start_node(settings: Settings, stop: &CancellationToken) -> (rpc::Route
     let address = listener.local_address().unwrap();
     let bootstrap = vec![address.to_string()];
     let settings = Settings { bootstrap, ..settings };
-    let node = start(&settings, &components, &address.to_string()).await.unwrap();
+    let node = start(&settings, &components, &address.to_string(), None).await.unwrap();
     let router = router(&node.handle, stop);
     tokio::spawn(rpc::serve(listener, router.clone(), stop.clone().cancelled_owned()));
     (router, address)

@@ -31,11 +31,12 @@ pub(crate) mod tests;
 mod vault;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::id::LogIndex;
 use carnax_core::object_key::BackupOffKey;
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
+use carnax_core::time::{Backoff, Timestamp};
 use carnax_metadata_state::archive::ArchivedEntry;
 use carnax_metadata_state::restore::copy::delete_grace;
 use carnax_metadata_state::{Command, InlineMark, LogCut, answer};
@@ -58,6 +59,8 @@ use crate::startup::bootstrap::BootstrapError;
 
 /// Archive objects after a snapshot. A restore reads them one by one.
 const ARCHIVE_OBJECTS_MAX: usize = 1_000;
+/// Each attempt sends the whole state.
+const SNAPSHOT_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_mins(5) };
 /// Bytes of applied entries that are kept in memory.
 pub(crate) const ENTRIES_BYTES_KEPT: u64 = 64 * 1024 * 1024;
 
@@ -73,8 +76,11 @@ pub(crate) struct Backup {
     /// The time since which entries wait to be archived.
     waiting_since: Option<Instant>,
     next_write: Instant,
-    /// After a failure, an urgent write has to wait as well.
+    /// After a failure, every write has to wait.
     retry_at: Instant,
+    /// The optional snapshots that have failed in a row, and when the next one may be written.
+    snapshot_failures: u32,
+    next_snapshot: Instant,
     last_heartbeat: Option<Instant>,
     /// When the report of the standby was last read.
     last_report: Option<Instant>,
@@ -142,6 +148,8 @@ impl Backup {
             waiting_since: None,
             next_write: Instant::now(),
             retry_at: Instant::now(),
+            snapshot_failures: 0,
+            next_snapshot: Instant::now(),
             last_heartbeat: None,
             last_report: None,
             last_check: Instant::now(),
@@ -181,16 +189,8 @@ impl Backup {
                         superseded @ (BootstrapError::OtherIncarnation { .. } | BootstrapError::Standby),
                     )) => return superseded,
                     Err(error) => {
-                        self.handle.metrics().backup.failures.inc();
-                        self.handle.doubt_bucket();
                         let pause = self.settings.interval().max(RETRY_PAUSE_MIN);
-                        let error = anyhow::Error::from(error);
-                        log_repeated!(
-                            warn,
-                            error = format!("{error:#}"),
-                            ?pause,
-                            "failed to write backup, retrying"
-                        );
+                        self.note_failure(error, pause);
                         self.next_write = Instant::now() + pause;
                         self.retry_at = self.next_write;
                     }
@@ -239,7 +239,7 @@ impl Backup {
             self.handle.is_backup_requested()
                 || answer::is_archive_urgent(&view.state, self.handle.log_time())
         };
-        let is_due = is_large || self.next_write <= now || self.retry_at <= now && is_urgent();
+        let is_due = self.next_write <= now || self.retry_at <= now && (is_large || is_urgent());
         is_due.then_some(progress)
     }
 
@@ -264,18 +264,12 @@ impl Backup {
         };
 
         let began = Instant::now();
-        snapshot_written |= self.archive(&mut stored).await?;
+        let archived = self.archive(&mut stored).await;
+        // After a failure, the next write continues with the entries that are still missing.
+        self.progress = Some(Progress { stored: Some(stored), ..progress });
+        snapshot_written |= archived?;
         snapshot_written |= self.replace_if_damaged(&mut stored).await?;
-        let is_large = stored.archive_bytes >= self.settings.archive_bytes_after(stored.snapshot_bytes);
-        let is_retry = self.handle.backup_read_backs().is_retry_due();
-        if is_large || is_retry || stored.archive_objects >= ARCHIVE_OBJECTS_MAX {
-            match self.snapshot(&mut stored).await {
-                Ok(()) => snapshot_written = true,
-                // The archive is complete without it.
-                Err(WriteError::Unreadable) => {}
-                Err(error) => return Err(error),
-            }
-        }
+        snapshot_written |= self.snapshot_if_due(&mut stored).await;
 
         // `set_archived` allows the deletion of the objects that these entries have released, so every
         // restore must see the entries. A restore takes the incarnation before its last read of the backup.
@@ -301,6 +295,40 @@ impl Backup {
             self.prune(progress).await?;
         }
         Ok(())
+    }
+
+    /// Writes a snapshot if the archive has become long, and returns whether it did. The archive is complete without it, so
+    /// a failure stops nothing else.
+    async fn snapshot_if_due(&mut self, stored: &mut Stored) -> bool {
+        let is_large = stored.archive_bytes >= self.settings.archive_bytes_after(stored.snapshot_bytes);
+        let is_retry = self.handle.backup_read_backs().is_retry_due();
+        let is_due = is_large || is_retry || stored.archive_objects >= ARCHIVE_OBJECTS_MAX;
+        if !is_due || Instant::now() < self.next_snapshot {
+            return false;
+        }
+
+        match self.snapshot(stored).await {
+            Ok(()) => {
+                self.snapshot_failures = 0;
+                return true;
+            }
+            // The read-back has its own retries.
+            Err(WriteError::Unreadable) => {}
+            Err(error) => {
+                self.snapshot_failures = self.snapshot_failures.saturating_add(1);
+                let pause = SNAPSHOT_BACKOFF.delay(self.snapshot_failures);
+                self.next_snapshot = Instant::now() + pause;
+                self.note_failure(error, pause);
+            }
+        }
+        false
+    }
+
+    fn note_failure(&self, error: WriteError, pause: Duration) {
+        self.handle.metrics().backup.failures.inc();
+        self.handle.doubt_bucket();
+        let error = format!("{:#}", anyhow::Error::from(error));
+        log_repeated!(warn, error, ?pause, "failed to write backup, retrying");
     }
 
     /// Writes a snapshot if the bucket has lost a part of the backup, and returns whether it did. A restore or a standby would

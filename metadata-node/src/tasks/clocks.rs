@@ -3,6 +3,7 @@
 //!
 //! Design: `docs/dev/design/log-time.md`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::object_key::INCARNATION;
@@ -12,6 +13,7 @@ use carnax_metadata_state::deliberate_bugs::{DeliberateBug, makes};
 use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_platform::log_repeated;
 use carnax_rpc::AlterSettings;
+use carnax_rpc::concern::ClockOffset;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
@@ -28,6 +30,8 @@ const DISPUTE_PERIOD: Duration = Duration::from_secs(60);
 const OUTAGE_PERIOD: Duration = Duration::from_secs(5);
 /// The value of `delete.late.until.ms` while log time may still be late.
 const NO_END: Timestamp = Timestamp::from_millis(i64::MAX);
+/// Added to `delete.late.by.ms`, so that a clock that drifts seldom changes it.
+const LATENESS_RESERVE: Duration = Duration::from_mins(1);
 
 /// Runs until `shutdown`.
 pub(crate) async fn run(handle: Handle, shutdown: CancellationToken) {
@@ -62,7 +66,10 @@ async fn ask_when_needed(handle: &Handle) {
             handle.findings().witness_failure = answer.as_ref().err().cloned();
             match answer {
                 Ok(witness) => handle.stamper().with(|clock, _| clock.hear(witness)),
-                Err(error) => log_repeated!(info, %error, "failed to read the clock of the object store"),
+                Err(error) => {
+                    log_repeated!(info, %error, "failed to read the clock of the object store");
+                    handle.doubt_bucket();
+                }
             }
             handle.compare_clocks();
         }
@@ -80,6 +87,10 @@ fn next_question(clock: &LogClock, leads: bool) -> Option<Reading> {
 }
 
 async fn ask_store(handle: &Handle, voters: Reading) -> Result<Witness, String> {
+    if handle.overrides_bucket() {
+        return Ok(Witness::NoClock);
+    }
+
     let asked = handle.stamper().own_clocks().monotonic;
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, handle.store().time(INCARNATION)).await;
     let at = handle.stamper().own_clocks().monotonic;
@@ -100,22 +111,31 @@ async fn lead(handle: &Handle) -> Result<(), Problem> {
     note_lateness(handle).await
 }
 
-/// Stores that records may get a late time, and when that has ended. Retention then keeps them longer.
+/// Stores how late the time of records may be, and when that has ended. Retention then keeps them longer.
 async fn note_lateness(handle: &Handle) -> Result<(), Problem> {
     if handle.feature_level() < FeatureLevel::AGE_FROM_APPEND {
         return Ok(());
     }
 
-    let is_noted = handle.raft().state().state.late_until() == Some(NO_END);
-    let (now, may_be_late) = handle.stamper().with(|clock, own| (clock.stamp(own), clock.may_be_late()));
-    let until = match may_be_late {
-        Some(true) if !is_noted => NO_END,
-        Some(false) if is_noted => now,
-        _ => return Ok(()),
-    };
+    let view = handle.raft().state();
+    let is_noted = view.state.late_until() == Some(NO_END);
+    let (now, lateness) = handle.stamper().with(|clock, own| (clock.stamp(own), clock.lateness()));
+    let Some(lateness) = lateness else { return Ok(()) };
 
-    let entries = [("delete.late.until.ms".to_owned(), Some(until.millis().to_string()))].into();
-    handle.propose(Command::AlterSettings(AlterSettings { entries })).await.map(drop)
+    let mut entries = BTreeMap::new();
+    if is_noted == lateness.is_zero() {
+        let until = if is_noted { now } else { NO_END };
+        entries.insert("delete.late.until.ms".to_owned(), Some(until.millis().to_string()));
+    }
+    if lateness + ClockOffset::TOLERANCE > view.state.late_by() && !lateness.is_zero() {
+        let late_by = lateness + LATENESS_RESERVE;
+        entries.insert("delete.late.by.ms".to_owned(), Some(late_by.as_millis().to_string()));
+    }
+
+    if !entries.is_empty() {
+        handle.propose(Command::AlterSettings(AlterSettings { entries })).await?;
+    }
+    Ok(())
 }
 
 async fn update_pause(handle: &Handle) -> Result<(), Problem> {

@@ -1,4 +1,5 @@
-//! The leader checks for overdue work, and asks its followers what only they know. It never uses the object store or the log.
+//! The leader checks for overdue work, and asks its followers what only they know. It never uses the log, and the object
+//! store only while that gets other requests.
 //!
 //! Design: `docs/dev/design/concerns.md`.
 
@@ -6,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::id::NodeId;
+use carnax_core::id::{LogIndex, NodeId};
 use carnax_metadata_state::is_time_known;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
@@ -16,7 +17,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::handle::Handle;
+use crate::handle::{Handle, PROBE_TIMEOUT};
 use crate::local::concerns::{Links, Watch, of_clock, pending_replication};
 
 /// The time between two checks, unless `health.overdue.ms` is shorter.
@@ -24,11 +25,16 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// How often the leadership and that setting are read.
 const TICK: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the followers of a busy cluster probe the object store, which they need not use otherwise.
+const PROBE_PERIOD: Duration = Duration::from_mins(5);
 
 /// The checks of one uninterrupted leadership.
 struct Checks {
     term: u64,
     last: Option<Instant>,
+    last_probe: Instant,
+    /// The end of the backup at the last check.
+    archived: LogIndex,
     watch: Watch,
     links: Links,
     /// By address.
@@ -51,6 +57,8 @@ pub(crate) async fn run(handle: Handle, network: Arc<dyn Network>, shutdown: Can
             let checks = current.get_or_insert_with(|| Checks {
                 term,
                 last: None,
+                last_probe: Instant::now(),
+                archived: handle.archived(),
                 watch: Watch::default(),
                 links: Links::default(),
                 channels: BTreeMap::new(),
@@ -69,7 +77,8 @@ impl Checks {
         let status = handle.cluster_status();
         let before = handle.agreed_time();
         let own_wall = handle.stamper().own_clocks().wall;
-        let followers = self.ask_followers(&status, network).await;
+        let probes_store = self.take_probe(handle.archived());
+        let followers = self.ask_followers(&status, network, probes_store).await;
         let after = handle.agreed_time();
         let wrong_clocks = status.nodes.iter().filter_map(|NodeStatus { node, address, .. }| {
             let wall = if status.answered_by == Some(*node) { own_wall } else { followers.get(node)?.wall? };
@@ -89,12 +98,23 @@ impl Checks {
         handle.findings().checked = (self.term, concerns);
     }
 
+    fn take_probe(&mut self, archived: LogIndex) -> bool {
+        let is_busy = std::mem::replace(&mut self.archived, archived) != archived;
+        let is_due = is_busy && self.last_probe.elapsed() >= PROBE_PERIOD;
+        if is_due {
+            self.last_probe = Instant::now();
+        }
+        is_due
+    }
+
     /// Omits the nodes that do not answer, which Raft notices too.
     async fn ask_followers(
         &mut self,
         status: &ClusterStatus,
         network: &Arc<dyn Network>,
+        probes_store: bool,
     ) -> BTreeMap<NodeId, NodeHealth> {
+        let timeout = if probes_store { QUERY_TIMEOUT + PROBE_TIMEOUT } else { QUERY_TIMEOUT };
         let mut before = std::mem::take(&mut self.channels);
         let mut calls = Vec::new();
         for node in status.nodes.iter().filter(|node| status.answered_by != Some(node.node)) {
@@ -104,7 +124,7 @@ impl Checks {
             self.channels.insert(node.address.clone(), channel.clone());
             let id = node.node;
             calls.push(async move {
-                Some((id, channel.call(DescribeNodeHealth::default(), QUERY_TIMEOUT).await.ok()?))
+                Some((id, channel.call(DescribeNodeHealth { probes_store }, timeout).await.ok()?))
             });
         }
         join_all(calls).await.into_iter().flatten().collect()

@@ -17,6 +17,7 @@ use carnax_platform::log_repeated;
 use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken, FindToken};
 use tokio_util::sync::CancellationToken;
 
+use crate::config::Settings;
 use crate::handle::Handle;
 use crate::handle::membership::{self, lost_member, next_voter, replaced_by};
 use crate::startup::bootstrap::BootstrapDocument;
@@ -27,21 +28,40 @@ const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The periodic tasks of one node.
 pub(crate) struct Duties {
-    pub(crate) handle: Handle,
+    handle: Handle,
     /// The data for the bootstrap command; present only on the node that created the cluster.
-    pub(crate) bootstrap: Option<BootstrapDocument>,
-    pub(crate) disk: u128,
+    bootstrap: Option<BootstrapDocument>,
+    disk: u128,
     /// The address at which other nodes reach this one.
-    pub(crate) advertised: String,
+    advertised: String,
     /// The token of the first administrator.
-    pub(crate) admin_token: Option<Token>,
+    admin_token: Option<Token>,
     /// Whether this process has compared that token with the state.
-    pub(crate) is_token_checked: AtomicBool,
-    pub(crate) topic_default_durability: Option<String>,
-    pub(crate) memory_bytes: Option<u64>,
+    is_token_checked: AtomicBool,
+    topic_default_durability: Option<String>,
+    memory_bytes: Option<u64>,
 }
 
 impl Duties {
+    pub(crate) fn new(
+        handle: Handle,
+        settings: &Settings,
+        bootstrap: Option<BootstrapDocument>,
+        disk: u128,
+        advertised: &str,
+    ) -> Self {
+        Self {
+            handle,
+            bootstrap,
+            disk,
+            advertised: advertised.to_owned(),
+            admin_token: settings.admin_token.clone(),
+            is_token_checked: false.into(),
+            topic_default_durability: settings.topic_default_durability.clone(),
+            memory_bytes: settings.memory_bytes,
+        }
+    }
+
     /// Runs until `shutdown`.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let mut leadership = self.handle.raft().watch_leadership();

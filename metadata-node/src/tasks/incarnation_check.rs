@@ -72,6 +72,7 @@ impl IncarnationCheck {
                 Err(error) => {
                     // The answers since the last check may be stale: check again without waiting for another fetch.
                     activity.record_fetch();
+                    self.handle.doubt_bucket();
                     if last_succeeded {
                         tracing::warn!(%error, "failed to check incarnation, retrying");
                     }

@@ -5,9 +5,12 @@
 //! | belongs to another incarnation, or is a standby | stops |
 //! | has a backup | votes only for a log that reaches its end |
 //! | requests a fence | refuses reads and writes, and proposes the fence if it leads |
-//! | cannot be read | tries again. It also votes once it has caught up with a leader that has passed this check |
+//! | cannot be read | tries again. It also votes once it has caught up with a leader that has passed this check, or with `--override-bucket` |
 //!
 //! Design: `docs/dev/design/backup.md`.
+
+mod dry_run;
+mod evidence;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,83 +19,33 @@ use std::time::Duration;
 use carnax_core::id::LogIndex;
 use carnax_core::object_key::INCARNATION;
 use carnax_metadata_raft::RequiredEntry;
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_object_store::{ObjectStoreError, Verb};
 use carnax_platform::log_repeated;
 use carnax_rpc::ClusterStatus;
-use carnax_rpc::standby::FENCE;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+pub use self::dry_run::preview_override;
+use self::evidence::Required;
+pub(crate) use self::evidence::{Attempt, Evidence};
 use crate::handle::{DEADLINE, Handle};
-use crate::startup::bootstrap::{self, BootstrapError, RETRY};
+use crate::startup::bootstrap::{BootstrapError, RETRY};
 use crate::startup::identity::{Disk, IdentityError};
 use crate::tasks::backup::heartbeat::FenceRequest;
-use crate::tasks::backup::{Vault, VaultError};
 
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// What the bucket requires of a leader.
-#[derive(Debug)]
-pub(crate) struct Required {
-    /// The last entry in any object of the backup.
-    archived: RequiredEntry,
-    fence: Option<FenceRequest>,
-}
-
-/// The result of one attempt; the error is a reason to try again.
-pub(crate) type Attempt = Result<Required, BootstrapError>;
+/// For how long a node with `--override-bucket` tries to read the bucket.
+const OVERRIDE_WAIT: Duration = Duration::from_secs(10);
 
 /// Reads the bucket before Raft is opened. A store that does not respond must not keep the node from following a leader.
 ///
 /// # Errors
 /// The node must stop.
-pub(crate) async fn read_briefly(vault: &Vault) -> Result<Attempt, BootstrapError> {
-    timeout(FIRST_READ_TIMEOUT, read(vault)).await.unwrap_or_else(|_| {
+pub(crate) async fn read_briefly(evidence: &Evidence) -> Result<Attempt, BootstrapError> {
+    timeout(FIRST_READ_TIMEOUT, evidence.read()).await.unwrap_or_else(|_| {
         let source = Arc::new(std::io::Error::other(format!("no response within {FIRST_READ_TIMEOUT:?}")));
         Ok(Err(ObjectStoreError::Unavailable { verb: Verb::Get, key: INCARNATION.to_owned(), source }.into()))
     })
-}
-
-async fn read(vault: &Vault) -> Result<Attempt, BootstrapError> {
-    let Vault { store, cluster, incarnation } = vault;
-    let documents = async {
-        // In this order, a restore that takes the incarnation later finds every request that this node applies.
-        let fence = bootstrap::read_document::<FenceRequest>(&**store, FENCE).await;
-        bootstrap::check_incarnation(&**store, *cluster, *incarnation).await.map(|()| fence)
-    };
-    let (documents, archived) = tokio::join!(biased; documents, last_archived(vault));
-
-    let attempt = match (documents, archived) {
-        (Err(error @ BootstrapError::ObjectStore(_)), _) | (Ok(Err(error)), _) => Err(error),
-        (Err(error), _) => return Err(error),
-        (Ok(Ok(_)), Err(error)) => Err(error.into()),
-        (Ok(Ok(fence)), Ok(archived)) => {
-            Ok(Required { archived, fence: fence.filter(|request| request.cluster == *cluster) })
-        }
-    };
-
-    if deliberate_bugs::makes(DeliberateBug::VoteWithoutBucket) {
-        return Ok(Ok(Required { archived: RequiredEntry::at(LogIndex(0)), fence: None }));
-    }
-    Ok(attempt)
-}
-
-/// Returns the last entry of the backup, with the term of the newest archive object. A damaged object must not stop all
-/// elections, so its term counts as unknown.
-async fn last_archived(vault: &Vault) -> Result<RequiredEntry, ObjectStoreError> {
-    let holdings = vault.inventory().await?.holdings;
-    let Some(newest) = holdings.ranges.iter().max_by_key(|range| range.last) else {
-        return Ok(RequiredEntry::at(holdings.base()));
-    };
-
-    let term = match vault.entries(*newest).await {
-        Ok((entries, _)) => entries.last().map_or(0, |entry| entry.term),
-        Err(VaultError::ObjectStore(ObjectStoreError::TooLarge { .. })) => 0,
-        Err(VaultError::ObjectStore(error)) => return Err(error),
-        Err(_) => 0,
-    };
-    Ok(RequiredEntry { index: newest.last.max(holdings.base()), term })
 }
 
 /// Refuses a folder that version 0.6 has marked, unless it was compared with the wrong bucket. Its log may have grown on
@@ -114,7 +67,7 @@ pub(crate) fn check_mark<E: From<BootstrapError> + From<IdentityError>>(
 /// Lets one node take part in elections.
 pub(crate) struct StartCheck {
     pub(crate) handle: Handle,
-    pub(crate) vault: Vault,
+    pub(crate) evidence: Evidence,
     /// The address of this node, if it has created the cluster.
     pub(crate) creator_address: Option<String>,
     /// Whether its settings name other nodes.
@@ -134,6 +87,7 @@ impl StartCheck {
             Err(failure) => tokio::select! {
                 biased;
                 required = Box::pin(self.retry(failure)) => required?,
+                known = self.skip_unread(), if self.handle.overrides_bucket() => known,
                 never = self.trust_leader() => match never {},
             },
         };
@@ -166,9 +120,10 @@ impl StartCheck {
                 log_repeated!(error, error, "failed to read the bucket, not voting until that succeeds");
             }
             self.handle.start_findings().failure = Some(error);
+            self.handle.doubt_bucket();
 
             sleep(RETRY).await;
-            failure = match read(&self.vault).await? {
+            failure = match self.evidence.read().await? {
                 Ok(required) => {
                     tracing::info!("bucket read, taking part in elections");
                     return Ok(required);
@@ -176,6 +131,14 @@ impl StartCheck {
                 Err(failure) => failure,
             };
         }
+    }
+
+    async fn skip_unread(&self) -> Required {
+        sleep(OVERRIDE_WAIT).await;
+        for risk in self.evidence.missing() {
+            tracing::warn!("--override-bucket has skipped {risk}");
+        }
+        self.evidence.known()
     }
 
     /// A node that has the log of a checked leader is as good as one that has never stopped.

@@ -33,8 +33,14 @@ pub enum DeliberateBug {
     IgnoreStalledLeader,
     /// A starting node votes regardless of the backup and the fence in its bucket.
     VoteWithoutBucket,
+    /// A starting node does not vote until it has read the newest archive object.
+    RequireArchivedTerm,
+    /// A leader never hands over to a fitter voter.
+    LeadWhileUnfit,
     /// Log time follows the clocks of the voters, whatever the clock of the object store says.
     FollowWithoutWitness,
+    /// A store whose clock is far ahead stops appends, although log time agrees with the voters.
+    StoreClockStopsAppends,
     /// The tail of a commit feed keeps slices that were aborted or replaced.
     TailKeepsRemovedSlices,
     /// Retention removes one slice too many.

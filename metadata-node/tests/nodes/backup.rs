@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, LogIndex, PartitionIndex, TopicPartition};
-use carnax_core::object_key::{ArchiveKey, SegmentKey, SnapshotKey};
+use carnax_core::object_key::{ArchiveKey, SegmentKey, SnapshotKey, SnapshotPartKey};
 use carnax_core::offset::Offset;
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
 use carnax_core::segment::{PartitionBatches, SegmentWriter};
@@ -340,4 +340,41 @@ async fn an_interrupted_restore_can_be_repeated_and_a_used_folder_is_refused() {
     cluster.start_node(0);
     cluster.wait_for_voters(1).await;
     assert_eq!(Writer::open(&cluster, "t").await.commit(&cluster).await, Offset(210));
+}
+
+#[test]
+fn a_failing_backup_keeps_its_pause_however_much_waits() {
+    simulate(async {
+        let settings = BackupSettings { backup_interval_ms: 10_000, backup_bytes: 1, ..frequent_backup() };
+        let cluster = start(1, settings).await;
+        let mut writer = Writer::open(&cluster, "t").await;
+        cluster.store.deny_in(&ArchiveKey::folder(Incarnation(1)), &[Verb::PutIfAbsent]);
+
+        let before = cluster.store.calls(Verb::PutIfAbsent);
+        for _ in 0..60 {
+            writer.commit(&cluster).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        // Each attempt is followed by a probe.
+        assert!(cluster.store.calls(Verb::PutIfAbsent) - before <= 2 * 7);
+    });
+}
+
+#[test]
+fn a_snapshot_that_cannot_be_written_is_seldom_repeated_and_does_not_stop_the_archive() {
+    simulate(async {
+        let cluster = start(1, BackupSettings { backup_snapshot_bytes: 1, ..frequent_backup() }).await;
+        let mut writer = Writer::open(&cluster, "t").await;
+        wait_archived(&cluster, Incarnation(1)).await;
+        cluster.store.deny_in(&SnapshotPartKey::folder(Incarnation(1)), &[Verb::PutIfAbsent]);
+
+        let before = cluster.store.calls(Verb::PutIfAbsent);
+        for _ in 0..60 {
+            writer.commit(&cluster).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        assert!(cluster.store.calls(Verb::PutIfAbsent) - before <= 60 + 20);
+        let status = cluster.wait_for_voters(1).await;
+        assert_eq!(status.backup_waiting_seconds, Some(0));
+    });
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_object_store::Verb;
 use carnax_platform::rpc::CallError;
-use carnax_rpc::concern::ListConcerns;
+use carnax_rpc::concern::{Kind, ListConcerns};
 use carnax_rpc::{
     AlterSettings, DeleteTopic, DescribeSettings, DescribeTopic, ExchangeNotices, FindDead, FindToken,
     ListDeletedTopics, OpenSession, TopicRef,
@@ -162,7 +162,7 @@ async fn assert_refuses_sessions(cluster: &TestCluster) {
     // A frontend waits for little longer.
     let opened = leader.call(OpenSession { frontend: "test".to_owned() }, Duration::from_secs(2)).await;
     let Err(CallError::Refused(problem)) = opened else { panic!("{opened:?}") };
-    assert_eq!(problem.code, ErrorCode::Unavailable);
+    assert_eq!(problem.code, ErrorCode::ClockUncertain);
     assert!(problem.to_string().contains("carnax cluster status"), "{problem}");
 }
 
@@ -231,18 +231,66 @@ fn after_a_sleep_commands_wait_until_the_store_confirms_the_time() {
 }
 
 #[test]
-fn clocks_that_have_missed_a_downtime_stamp_no_records_until_they_are_corrected() {
+fn records_of_clocks_that_have_missed_a_downtime_do_not_expire_at_their_correction() {
     simulate(async {
         let (mut cluster, store_clock) = with_witness(1).await;
-        store_clock.set_wall_ahead_millis(3 * DAY);
+        store_clock.set_wall_ahead_millis(30 * DAY);
         restart(&mut cluster, 0).await;
+        until_concern(&cluster, "30 days behind the clock of the object store").await;
+        Writer::open(&cluster, "late").await.commit(&cluster).await;
+        let log_start = async || {
+            let described = cluster.call(DescribeTopic { topic: topic("late"), with_offsets: true }).await;
+            described.unwrap().offsets[0].log_start.0
+        };
 
-        until_concern(&cluster, "3 days behind the clock of the object store").await;
+        let pass_until = async |days| {
+            store_clock.set_wall_ahead_millis(days * DAY);
+            cluster.set_clock_error(0, days * DAY);
+            assert_eq!(days_ahead(&cluster).await, days);
+            tokio::time::sleep(Duration::from_secs(120)).await;
+        };
+        for (days, start) in [(30, 0), (36, 0), (38, 10)] {
+            pass_until(days).await;
+            assert_eq!(log_start().await, start, "after {days} days");
+        }
+    });
+}
+
+#[test]
+fn a_store_whose_clock_is_ahead_stops_no_appends_after_restarts() {
+    simulate(async {
+        let (mut cluster, store_clock) = with_witness(3).await;
+        store_clock.set_wall_ahead_millis(20 * 60_000);
+        for node in 0..3 {
+            cluster.stop_node(node).await;
+            cluster.start_node(node);
+            Writer::open(&cluster, "t").await.commit(&cluster).await;
+        }
+
+        restart(&mut cluster, 0).await;
+        Writer::open(&cluster, "t").await.commit(&cluster).await;
+        until_concern(&cluster, "behind the clock of the object store").await;
+    });
+}
+
+#[test]
+fn a_late_store_is_not_blamed_on_the_nodes_and_can_be_overridden() {
+    simulate(async {
+        let (mut cluster, _) = with_witness(3).await;
+        restart(&mut cluster, 60_000).await;
+        until_concern(&cluster, "ahead of the clock of the object store").await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert_eq!(cluster.concerns(Kind::Clock).await.len(), 1);
+
+        restart(&mut cluster, 30 * DAY).await;
         assert_refuses_sessions(&cluster).await;
+        let preview = carnax_metadata_node::preview_override(&cluster.components(0)).await.unwrap();
+        assert!(preview.starts_with("would skip the clock of the store, which has"), "{preview}");
 
-        cluster.set_clock_error(0, 3 * DAY);
-        assert_eq!(days_ahead(&cluster).await, 3);
-        until_healthy(&cluster).await;
+        cluster.override_bucket = true;
+        restart(&mut cluster, 30 * DAY).await;
+        assert_eq!(days_ahead(&cluster).await, 30);
+        assert_eq!(kept(&cluster).await, [true; 2], "deletions are paused");
     });
 }
 

@@ -18,6 +18,7 @@ use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{MemoryNetwork, Network, TcpNetwork};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_platform::tls::ClusterTlsSettings;
+use carnax_rpc::concern::{Kind, ListConcerns};
 use carnax_rpc::{Call, ClusterStatus, DescribeCluster, NodeRole};
 use carnax_test_support::{
     DEADLINE, Deadline, Machine, Paused, TestClock, finish, free_address, is_simulated, wait_for_ok,
@@ -51,6 +52,7 @@ pub(crate) struct TestCluster {
     pub(crate) topic_default_durability: Option<String>,
     /// The maximum feature level of nodes that are started from now on. Below the floor, they act as an older release.
     pub(crate) feature_level_max: Option<u32>,
+    pub(crate) override_bucket: bool,
     pub(crate) upgrade_wait: Duration,
     pub(crate) queues: Arc<TestQueues>,
     /// The network of the test client.
@@ -124,6 +126,7 @@ impl TestCluster {
             admin_token: None,
             topic_default_durability: None,
             feature_level_max: None,
+            override_bucket: false,
             upgrade_wait: Duration::from_hours(24),
             queues: Arc::default(),
         }
@@ -149,7 +152,27 @@ impl TestCluster {
         self.wait_for_voters(count).await;
     }
 
+    pub(crate) fn components(&self, node: usize) -> Components {
+        let node = &self.nodes[node];
+        Components {
+            clock: Arc::clone(&node.clock) as _,
+            entropy: Arc::new(SystemEntropy),
+            network: Arc::clone(&node.network),
+            object_store: node.store.clone().unwrap_or_else(|| Arc::clone(&self.store) as _),
+            queues: Arc::clone(&self.queues) as _,
+            disk: node.disk(),
+        }
+    }
+
+    /// The sentences of the leader's concerns of one kind.
+    pub(crate) async fn concerns(&self, kind: Kind) -> Vec<String> {
+        let mut concerns = self.call(ListConcerns {}).await.unwrap().concerns;
+        concerns.retain(|concern| concern.kind == kind.as_str());
+        concerns.iter().map(|concern| concern.sentence(true, true)).collect()
+    }
+
     pub(crate) fn start_node(&mut self, node: usize) {
+        let components = self.components(node);
         let node = &mut self.nodes[node];
         assert!(node.running.is_none(), "the node is already running");
         node.http = Arc::default();
@@ -162,19 +185,12 @@ impl TestCluster {
             backup: self.backup.clone(),
             log: self.log,
             feature_level_max: self.feature_level_max,
+            override_bucket: self.override_bucket,
             upgrade_wait: self.upgrade_wait,
             admin_token: self.admin_token.clone(),
             topic_default_durability: self.topic_default_durability.clone(),
             tls: node.tls.clone(),
             ..Settings::local(node.dir.path().to_owned(), "memory://unused".parse().unwrap())
-        };
-        let components = Components {
-            clock: Arc::clone(&node.clock) as _,
-            entropy: Arc::new(SystemEntropy),
-            network: Arc::clone(&node.network),
-            object_store: node.store.clone().unwrap_or_else(|| Arc::clone(&self.store) as _),
-            queues: Arc::clone(&self.queues) as _,
-            disk: node.disk(),
         };
 
         let shutdown = CancellationToken::new();

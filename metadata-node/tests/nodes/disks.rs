@@ -61,7 +61,7 @@ fn a_leader_with_a_full_disk_transfers_leadership_but_still_votes_and_replicates
         let commit = writer.next_commit();
         let refused = cluster.channel(leader).call(commit.clone(), Duration::from_secs(5)).await.unwrap_err();
         let CallError::Refused(problem) = refused else { panic!("{refused:?}") };
-        assert_eq!((problem.code, problem.code.side_effects()), (ErrorCode::Unavailable, SideEffects::None));
+        assert_eq!((problem.code, problem.code.side_effects()), (ErrorCode::DiskFull, SideEffects::None));
         assert!(problem.code.retryable() && problem.detail.contains("nearly full"), "{problem}");
         assert_eq!(problem.facts.retry_after_seconds, Some(1));
 

@@ -1,13 +1,16 @@
-//! Goal: a leader that alone has lost the object store hands over, and leadership stays while all nodes have lost it.
+//! Goal: an unfit leader hands over to the fittest voter and no further, and each unfit node is a concern.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_object_store::{FaultStore, ObjectStore, Verb};
 use carnax_rpc::bucket::MarkBucket;
-use carnax_test_support::{simulate, wait_for_ok};
+use carnax_rpc::concern::Kind;
+use carnax_test_support::{simulate, wait_for_ok, wait_until};
 
+use crate::backup::frequent_backup;
 use crate::cluster::{TIMEOUT, TestCluster};
+use crate::writer::Writer;
 
 const WRITES: [Verb; 2] = [Verb::PutIfAbsent, Verb::CompareAndSwap];
 
@@ -15,6 +18,7 @@ type NodeStore = Arc<FaultStore<Arc<dyn ObjectStore>>>;
 
 async fn start() -> (TestCluster, Vec<NodeStore>) {
     let mut cluster = TestCluster::new(3);
+    cluster.backup = frequent_backup();
     let own_store = |_| Arc::new(FaultStore::new(Arc::clone(&cluster.store) as Arc<dyn ObjectStore>));
     let stores: Vec<NodeStore> = (0..3).map(own_store).collect();
     for (node, store) in cluster.nodes.iter_mut().zip(&stores) {
@@ -56,5 +60,63 @@ fn leadership_stays_while_no_node_has_the_store() {
             leader.call(MarkBucket { unless_at: None }, TIMEOUT).await.unwrap_err();
         }
         assert_eq!(cluster.wait_for_voters(3).await.term, term);
+    });
+}
+
+/// From no fault to the worst one. A certificate needs real connections.
+const FAULTS: [Option<Kind>; 4] = [None, Some(Kind::Clock), Some(Kind::ObjectStore), Some(Kind::DiskFull)];
+
+#[test]
+fn leadership_moves_only_to_a_lesser_fault() {
+    for (own, of_others) in (1..FAULTS.len()).flat_map(|own| (0..FAULTS.len()).map(move |other| (own, other)))
+    {
+        simulate(async move {
+            let (cluster, stores) = start().await;
+            Writer::open(&cluster, "t").await.commit(&cluster).await;
+            let leader = cluster.leader().await;
+            let followers = [(leader + 1) % 3, (leader + 2) % 3];
+            let faults = [(followers[0], of_others), (followers[1], FAULTS.len() - 1), (leader, own)];
+            for (node, fault) in faults {
+                match FAULTS[fault] {
+                    Some(Kind::Clock) => {
+                        cluster.set_clock_error(node, if node == leader { 60_000 } else { -60_000 })
+                    }
+                    Some(Kind::ObjectStore) => stores[node].deny(&WRITES),
+                    Some(_) => cluster.set_free(node, 0),
+                    None => {}
+                }
+                tokio::time::sleep(Duration::from_secs(2)).await;
+            }
+
+            let term = cluster.wait_for_voters(3).await.term;
+            drop(cluster.channel(leader).call(MarkBucket { unless_at: None }, TIMEOUT).await);
+            tokio::time::sleep(Duration::from_secs(60)).await;
+
+            let expected = if of_others < own { followers[0] } else { leader };
+            assert_eq!(cluster.leader().await, expected, "{:?} {:?}", FAULTS[own], FAULTS[of_others]);
+            assert!(cluster.wait_for_voters(3).await.term <= term + 1);
+            assert!(!cluster.concerns(FAULTS[own].unwrap()).await.is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_follower_without_the_store_is_a_concern_of_a_busy_cluster_until_it_has_it_again() {
+    simulate(async {
+        let (cluster, stores) = start().await;
+        let mut writer = Writer::open(&cluster, "t").await;
+        let follower = (cluster.leader().await + 1) % 3;
+        stores[follower].deny(&WRITES);
+        for _ in 0..65 {
+            writer.commit(&cluster).await;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+        assert_eq!(cluster.concerns(Kind::ObjectStore).await.len(), 1);
+
+        stores[follower].deny(&[]);
+        wait_until("health", async || cluster.concerns(Kind::ObjectStore).await.is_empty()).await;
+        let requests = stores[follower].calls_total();
+        tokio::time::sleep(Duration::from_secs(660)).await;
+        assert_eq!(stores[follower].calls_total(), requests, "an idle follower sends no request");
     });
 }

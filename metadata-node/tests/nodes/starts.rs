@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use carnax_core::id::Incarnation;
+use carnax_core::object_key::ArchiveKey;
 use carnax_core::offset::Offset;
-use carnax_metadata_node::{MemoryNodeDisk, RestoreOptions};
+use carnax_metadata_node::{MemoryNodeDisk, RestoreOptions, preview_override};
 use carnax_object_store::{Fault, Verb};
-use carnax_rpc::concern::DescribeNodeHealth;
+use carnax_rpc::concern::{DescribeNodeHealth, Kind};
 use carnax_rpc::{DescribeCluster, OpenSession};
 use carnax_test_support::{simulate, wait_until};
 use tempfile::TempDir;
@@ -119,6 +120,77 @@ fn a_cluster_that_starts_without_its_store_continues_when_that_returns() {
 
         cluster.store.deny(&[]);
         assert_eq!(next_offset(&cluster).await, Offset(30));
+    });
+}
+
+#[test]
+fn an_archive_that_cannot_be_read_stops_no_election_but_still_stops_older_folders() {
+    for is_older in [false, true] {
+        simulate(async move {
+            let (mut cluster, older) = with_older_disks().await;
+            cluster.store.deny_in(&ArchiveKey::folder(Incarnation(1)), &[Verb::Get]);
+            for (node, disk) in older.into_iter().enumerate().filter(|_| is_older) {
+                cluster.nodes[node].memory = Some(disk);
+            }
+
+            (0..3).for_each(|node| cluster.start_node(node));
+            if is_older {
+                assert_waits(&cluster, &[0, 1, 2], WAITS_FOR_LOG).await;
+            } else {
+                assert_eq!(next_offset(&cluster).await, Offset(30));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_start_repeats_only_the_requests_that_have_failed() {
+    simulate(async {
+        let (mut cluster, _) = with_older_disks().await;
+        cluster.store.deny(&[Verb::Get]);
+        let before = cluster.store.calls(Verb::List);
+
+        cluster.start_node(0);
+        assert_waits(&cluster, &[0], WAITS_FOR_STORE).await;
+        assert_eq!(cluster.store.calls(Verb::List) - before, 2, "the snapshots and the archive");
+    });
+}
+
+#[test]
+fn the_override_starts_a_cluster_whose_bucket_cannot_be_listed() {
+    simulate(async {
+        let (mut cluster, _) = with_older_disks().await;
+        let preview = preview_override(&cluster.components(0)).await.unwrap();
+        assert!(preview.starts_with("would skip nothing"), "{preview}");
+
+        cluster.store.deny(&[Verb::List]);
+        (0..3).for_each(|node| cluster.start_node(node));
+        assert_waits(&cluster, &[0, 1, 2], "--override-bucket --dry-run").await;
+        let preview = preview_override(&cluster.components(0)).await.unwrap();
+        assert!(preview.contains("would skip the backup") && !preview.contains("the fence"), "{preview}");
+
+        cluster.override_bucket = true;
+        (0..3).for_each(|node| cluster.kill_node(node));
+        (0..3).for_each(|node| cluster.start_node(node));
+        assert_eq!(next_offset(&cluster).await, Offset(30));
+        wait_until("the reminders", async || cluster.concerns(Kind::Override).await.len() == 3).await;
+    });
+}
+
+#[test]
+fn the_override_ignores_nothing_that_was_read() {
+    simulate(async {
+        let (mut cluster, older) = with_older_disks().await;
+        cluster.store.deny(&[Verb::Get]);
+        cluster.override_bucket = true;
+        for (node, disk) in older.into_iter().enumerate() {
+            cluster.nodes[node].memory = Some(disk);
+            cluster.start_node(node);
+        }
+
+        assert_waits(&cluster, &[0, 1, 2], WAITS_FOR_LOG).await;
+        let preview = preview_override(&cluster.components(0)).await.unwrap();
+        assert!(preview.contains("still required: a log that reaches entry"), "{preview}");
     });
 }
 

@@ -10,6 +10,7 @@ use carnax_platform::clock::SystemClock;
 use carnax_platform::network::{Connection, Listener, Network, TcpNetwork};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_platform::tls::{ClusterTls, ClusterTlsSettings, Part, TlsNetwork};
+use carnax_rpc::concern::Kind;
 use carnax_rpc::{DescribeCluster, ListTopics};
 use carnax_test_certificates::{Authority, Files};
 use carnax_test_support::{simulate, wait_for_ok, wait_until};
@@ -142,4 +143,23 @@ fn a_node_with_a_public_address_needs_certificates_or_an_explicit_flag() {
         cluster.start_node(0);
         cluster.stop_node(0).await;
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_gets_an_expired_certificate_keeps_its_own_and_hands_over() {
+    let ca = Authority::new("ca");
+    let certificates = ["node"; 3].map(|part| Certificates::new(&ca, part, "blue"));
+    let mut cluster = TestCluster::new(3);
+    cluster.network = Arc::new(Certificates::new(&ca, "frontend", "blue").network());
+    for (node, certificate) in certificates.iter().enumerate() {
+        cluster.nodes[node].tls = certificate.settings.clone();
+    }
+    cluster.start_all().await;
+
+    let leader = cluster.leader().await;
+    certificates[leader].files.put(&ca.issue_expired(&["node.blue.carnax.internal"])).unwrap();
+    wait_until("another leader", async || cluster.leader().await != leader).await;
+    let is_named = async || cluster.concerns(Kind::Certificate).await.concat().contains("to 2021-01-01");
+    wait_until("the concern", is_named).await;
+    ask(&cluster.network, &cluster.addresses()[leader]).await.unwrap();
 }

@@ -36,7 +36,11 @@ pub(crate) fn of_dispute(Dispute { voters, store, .. }: Dispute) -> Concern {
         "the clocks of most metadata nodes are {} the clock of the object store, so log time follows neither",
         difference(voters, store)
     );
-    Concern::new(Kind::Clock, problem, "correct the wrong clocks, and see docs/operate/clocks.md")
+    Concern::new(
+        Kind::Clock,
+        problem,
+        "correct the wrong clocks, which may be that of the store, or see docs/operate/clocks.md",
+    )
 }
 
 /// The concern about a correction for which the object store cannot be asked.

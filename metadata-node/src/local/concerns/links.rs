@@ -25,7 +25,11 @@ impl Links {
                 self.0.insert((*from, *to));
                 if before.contains(&(*from, *to)) {
                     let problem = format!("metadata node {from} cannot reach node {to} at {address}");
-                    concerns.push(Concern::new(Kind::Network, problem, "check the firewalls between them"));
+                    concerns.push(Concern::new(
+                        Kind::Network,
+                        problem,
+                        "check the firewalls between them, and with TLS their certificates",
+                    ));
                 }
             }
         }

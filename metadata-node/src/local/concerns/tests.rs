@@ -95,6 +95,7 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
         others,
         [
             &Kind::Requests,
+            &Kind::DiskFull,
             &Kind::SlowDisk,
             &Kind::Network,
             &Kind::Snapshot,
@@ -103,8 +104,10 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
             &Kind::Upgrade,
             &Kind::Fenced,
             &Kind::Clock,
+            &Kind::Certificate,
             &Kind::ObjectStore,
-            &Kind::LifecycleRule
+            &Kind::LifecycleRule,
+            &Kind::Override
         ]
     );
 }

@@ -153,9 +153,10 @@ fn a_downtime_is_caught_up_as_far_as_the_voters_and_the_store_agree() {
         (0, Some(-DAY), -DAY, true),
         (0, Some(-30 * DAY), -7 * DAY, true),
         (0, Some(60_000), 0, false),
+        (0, Some(DAY), 0, false),
         (0, Some(-60_000), -60_000, false),
-        (-DAY, Some(0), -DAY, true),
-        (-30 * DAY, Some(0), -7 * DAY, true),
+        (-DAY, Some(0), -DAY, false),
+        (-30 * DAY, Some(0), -7 * DAY, false),
         (0, None, -7 * DAY, true),
     ] {
         let mut node = Node::with_store(3, -7 * DAY, store);
@@ -173,26 +174,29 @@ fn log_time_may_be_late_from_a_disputed_start_until_its_correction() {
     for (voters, store) in [(0, -60_000), (-60_000, 0)] {
         let mut node = Node::with_store(3, -DAY, Some(store));
         assert_eq!(node.after(1_000, &[voters; 3]), -60_000);
-        assert_eq!(node.clock.may_be_late(), Some(true));
+        assert_eq!(node.clock.lateness(), Some(Duration::from_mins(1)));
 
         node.clock.hear(Witness::Unknown);
         node.store = Some(0);
-        let mut errors = (0..10).map(|_| (node.after(1_000, &[0; 3]), node.clock.may_be_late()));
-        assert_eq!(errors.find(|(_, is_late)| *is_late == Some(false)), Some((0, Some(false))));
+        let mut errors = (0..10).map(|_| (node.after(1_000, &[0; 3]), node.clock.lateness()));
+        assert_eq!(
+            errors.find(|(_, lateness)| *lateness == Some(Duration::ZERO)),
+            Some((0, Some(Duration::ZERO)))
+        );
     }
 }
 
 #[test]
 fn a_late_clock_beside_a_missing_voter_does_not_stamp_records_with_the_time_before_a_downtime() {
-    for (downtime, is_late) in [(7 * DAY, None), (60_000, Some(true))] {
+    for (downtime, lateness) in [(7 * DAY, None), (60_000, Some(Duration::from_mins(1)))] {
         let mut node = Node::with_store(3, -downtime, None);
         let now = Reading { time: Timestamp::from_millis(TODAY), at: Duration::ZERO };
         node.clock.hear(Witness::Answered { voters: now, store: now });
         assert_eq!(node.after(1_000, &[0, -30 * DAY]), -downtime);
-        assert_eq!((node.clock.is_behind(), node.clock.may_be_late()), (is_late.is_none(), is_late));
+        assert_eq!((node.clock.is_behind(), node.clock.lateness()), (lateness.is_none(), lateness));
 
         assert_eq!(node.after(1_000, &[0, -30 * DAY, 0]), 0);
-        assert_eq!(node.clock.may_be_late(), Some(false));
+        assert_eq!(node.clock.lateness(), Some(Duration::ZERO));
     }
 }
 

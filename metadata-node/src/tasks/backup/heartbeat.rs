@@ -90,7 +90,7 @@ pub(crate) struct ReportDocument {
 impl Backup {
     /// The period, if this node leads and a heartbeat is due.
     pub(super) fn due_heartbeat(&self) -> Option<Duration> {
-        self.progress?;
+        self.progress.filter(|_| self.retry_at <= Instant::now())?;
         let state = &self.handle.raft().state().state;
         let period = heartbeat_period(state).or(state.fence().is_closed.then_some(FENCED_PERIOD))?;
         self.last_heartbeat.is_none_or(|last| last.elapsed() >= period).then_some(period)
