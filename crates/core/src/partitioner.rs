@@ -20,9 +20,16 @@ pub fn partition_of(key: &[u8], partition_count: u32) -> PartitionIndex {
 /// names that partition.
 pub fn moved_to(tombstone: &[Header], partition: PartitionIndex) -> Option<Offset> {
     let header = tombstone.iter().find(|header| header.key == MOVED_TO_HEADER.as_bytes())?;
-    let text = std::str::from_utf8(header.value.as_deref()?).ok()?;
-    let digits = text.strip_prefix(&format!("{partition}:"))?;
-    digits.parse().ok().filter(|_| !digits.starts_with('+')).map(Offset)
+    let (named, offset) = parse_moved_to(header.value.as_deref()?)?;
+    (named == partition).then_some(offset)
+}
+
+/// Parses the value of [that header](MOVED_TO_HEADER), such as `3:41`.
+pub fn parse_moved_to(value: &[u8]) -> Option<(PartitionIndex, Offset)> {
+    let text = std::str::from_utf8(value).ok().filter(|text| !text.contains('+'))?;
+    let (partition, offset) = text.split_once(':')?;
+    let index: u32 = partition.parse().ok().filter(|index: &u32| index.to_string() == partition)?;
+    Some((PartitionIndex(index), Offset(offset.parse().ok()?)))
 }
 
 /// Austin Appleby's MurmurHash2 (32 bits, little-endian) with the seed of Kafka's clients.

@@ -84,6 +84,9 @@ pub struct TopicSearch {
     pub partition_count: u32,
     /// The modulus of all its keys. Two partitions can share a key only if their indexes differ by a multiple of it.
     pub modulus: KeyModulus,
+    /// Set if a mirror has not yet copied all that its source had at this time. It may bring older values, so all tombstones stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits_mirror: Option<Timestamp>,
 }
 
 /// Finishes a round: below `clean_until`, each key has at most one record.

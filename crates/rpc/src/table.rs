@@ -53,9 +53,14 @@ pub struct TablePlan {
     /// Whether exports should wait for a commit that has [claimed](PlanTable::claims) the table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_claimed: bool,
-    /// Whether all records are in the partition of their key, and no deleted one is known to have been elsewhere.
+    /// Whether all records are in the partition of their key, no deleted one is known to have been elsewhere, and no
+    /// mirror can add older ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_keys_in_place: bool,
+    /// Records that were acknowledged since this time may still follow the stable offsets, because of an open transaction or a
+    /// mirror.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsettled_since: Option<Timestamp>,
 }
 
 /// A table and its backlog.

@@ -1,7 +1,7 @@
 //! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
 
 use crate::columns::Pin;
-use crate::keyed::placement::Placement;
+use crate::keyed::placement::{Placement, SharedKey};
 use crate::stop::Stop;
 use crate::table::Table;
 
@@ -48,8 +48,8 @@ impl Table {
     }
 
     /// What the exports know about the partitions of keys. A release before 0.8 has not stored it.
-    pub fn placement(&self) -> Option<Placement> {
-        self.progress.placement
+    pub fn placement(&self) -> Option<&Placement> {
+        self.progress.placement.as_ref()
     }
 
     /// Stores what an export has found out about the partitions of keys.
@@ -57,23 +57,34 @@ impl Table {
         self.progress.placement = Some(placement);
     }
 
-    /// Whether a key is or may be in several partitions, so that its rows may be stale or duplicates.
-    pub fn has_shared_keys(&self) -> bool {
-        self.placement() == Some(Placement::Shared)
+    /// The doubt that a key is or may be in several partitions, so that its rows may be stale or duplicates. Queries are
+    /// refused with it.
+    pub fn key_doubt(&self, topic: &str) -> Option<Doubt> {
+        match self.placement()? {
+            Placement::Shared(key) => Some(shared_keys(topic, *key)),
+            Placement::Separate(keys) => keys.may_lack_tombstones.then(|| missed_tombstones(topic)),
+            Placement::Accepted { .. } => None,
+        }
     }
 
-    /// The doubt about [shared keys](Self::has_shared_keys), with which queries are refused.
-    pub fn key_doubt(&self, topic: &str) -> Option<Doubt> {
-        self.has_shared_keys().then(|| shared_keys(topic))
+    /// Whether its owner has accepted a doubt about its keys.
+    pub fn accepts_keys(&self) -> bool {
+        self.progress.accepts_keys
     }
 
     /// Returns this table without its doubts about keys. Only its owner knows the lengths of the keys whose rows may be gone,
     /// and whether each partition has keys of its own.
-    pub fn with_accepted_keys(&self) -> Self {
+    pub fn with_accepted_keys(&self, partition_count: u32) -> Self {
         let mut table = self.clone();
         table.progress.accepts_keys = true;
-        if self.has_shared_keys() {
-            table.set_placement(Placement::Accepted);
+        match &mut table.progress.placement {
+            Some(Placement::Separate(keys)) => {
+                if std::mem::take(&mut keys.may_lack_tombstones) {
+                    keys.early_tombstones.retain(|early| early.keys.is_some());
+                }
+            }
+            Some(placement) => *placement = Placement::Accepted { partition_count },
+            None => {}
         }
         table
     }
@@ -89,17 +100,33 @@ impl Table {
     }
 }
 
-fn shared_keys(topic: &str) -> Doubt {
+fn shared_keys(topic: &str, SharedKey { partition, offset, other }: SharedKey) -> Doubt {
     Doubt {
         kind: "shared_keys",
         column: None,
-        message: "a key may have records in several partitions, which have no order, so it may have several rows or a row \
-                  after its deletion; partitions were added, or not all producers use the partitioner murmur2"
+        message: format!(
+            "a key has records in several partitions, which have no order, so it may have several rows or a row after its \
+             deletion: the key at offset {offset} of partition {partition} is also in partition {other}; partitions were \
+             added, or not all producers use the partitioner murmur2"
+        ),
+        repair: format!(
+            "let all producers use the partitioner murmur2, move each such key (docs/log/one-key.md#keys-in-other-partitions), \
+             wait for compaction, and run `carnax table rebuild {topic}`; if each partition has keys of its own, run \
+             `carnax table repair {topic} --accept` instead"
+        ),
+    }
+}
+
+fn missed_tombstones(topic: &str) -> Doubt {
+    Doubt {
+        kind: "shared_keys",
+        column: None,
+        message: "a row may have been deleted by a tombstone in another partition: partitions were added or not all producers \
+                  use the partitioner murmur2, and records have left the log, or too many tombstones were ahead of a backlog"
             .to_owned(),
         repair: format!(
-            "let all producers use the partitioner murmur2, delete each key in its other partitions with the header \
-             carnax-moved-to, wait for compaction, and run `carnax table rebuild {topic}`; if no key is in several \
-             partitions, or each partition has keys of its own, run `carnax table repair {topic} --accept` instead"
+            "if each key was deleted in the partition of its value, run `carnax table repair {topic} --accept`; otherwise \
+             first delete these keys in the partitions of their rows"
         ),
     }
 }

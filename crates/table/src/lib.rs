@@ -52,9 +52,10 @@ pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
 pub use json::{Members, Splitter};
 pub use keyed::{
-    Capture, ChangedKey, Changes, Confirmation, ConfirmationRefusal, Copied, Deletes, Deletion, Donor, Event,
-    EventReader, FailedRows, KeyHash, KeyIndex, KeyKind, Objection, OlderValues, PartitionState, Placement,
-    Positions, RecordId, Refusal, Removal, RepairRefusal, Review, RowId, SourceInfo, Undo, repair_advice,
+    Capture, ChangedKey, Changes, Confirmation, ConfirmationRefusal, Copied, Deletes, Deletion, Donor,
+    EarlyTombstones, Event, EventReader, FailedRows, KeyHash, KeyIndex, KeyKind, Objection, OlderValues,
+    PartitionState, Placement, Positions, RecordId, Refusal, Removal, RepairRefusal, Review, RowId,
+    SeparateKeys, SharedKey, SourceInfo, Undo, is_move, repair_advice,
 };
 pub use late_rows::LateRows;
 pub use merge::Merge;

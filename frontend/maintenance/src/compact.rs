@@ -126,8 +126,8 @@ impl Compaction<'_> {
         for survey in surveys {
             let round = survey.round;
             let findings = compute(|| survey.finish());
-            let Findings { clean_until, tombstones_left, .. } = findings;
-            let CompactionRound { on, follows, tombstones_until, .. } = *round;
+            let Findings { clean_until, tombstones_until, tombstones_left, .. } = findings;
+            let CompactionRound { on, follows, .. } = *round;
             let incarnation = plan.incarnation;
             let finish =
                 FinishCompaction { incarnation, on, follows, clean_until, tombstones_until, tombstones_left };

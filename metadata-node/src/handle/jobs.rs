@@ -12,7 +12,7 @@ use carnax_metadata_state::{State, answer};
 use carnax_rpc::{
     CompactionPlan, DeadObjects, DescribeMaintenance, ErasureId, ErasureList, ErasurePlan, FindDead,
     FindOrphanTables, FindOrphans, JobKind, JobTaken, ListErasures, MaintenanceDescription, MergePlan,
-    Orphans, PagePlan, PlanCompaction, PlanErasure, PlanMerge, PlanPage, TakeJob,
+    Orphans, PagePlan, PlanCompaction, PlanErasure, PlanMerge, PlanPage, TakeJob, TopicRef,
 };
 
 use super::{Handle, stale_incarnation};
@@ -123,10 +123,18 @@ impl Handle {
     }
 
     pub(crate) async fn plan_compaction(&self, request: PlanCompaction) -> Result<CompactionPlan, Problem> {
-        self.plan(JobKind::CompactKeys, request.lease, move |planner, state, now| {
+        let planning = self.plan(JobKind::CompactKeys, request.lease, move |planner, state, now| {
             planner.compactions.plan(state, &request, now)
-        })
-        .await
+        });
+        let mut plan = planning.await?;
+
+        for round in plan.round.iter_mut().chain(&mut plan.further_rounds) {
+            if let Some(search) = &mut round.search {
+                let topic = TopicRef { name: search.name.clone(), id: Some(round.on.topic) };
+                search.awaits_mirror.take_if(|time| self.copied_until(&topic) >= Some(*time));
+            }
+        }
+        Ok(plan)
     }
 
     pub(crate) async fn plan_erasure(&self, request: PlanErasure) -> Result<Option<ErasurePlan>, Problem> {

@@ -4,7 +4,9 @@ use std::sync::{MutexGuard, PoisonError};
 
 use carnax_core::id::TopicId;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_metadata_state::{State, answer};
+use carnax_rpc::TopicRef;
 use carnax_rpc::mirror::{
     Assignments, CountUncopied, FindDirectWrites, ListMirroredTopics, ListMirrors, MirrorList, MirrorStatus,
     MirroredTopicPage, ReportMirrors, TopicStatus, UncopiedCounts,
@@ -84,6 +86,13 @@ impl Handle {
             topic.complete_at = topic.complete_at.max(workers.complete_at(&mirror, topic.id));
         }
         page
+    }
+
+    /// The time up to which the workers of a mirror have reported a topic as copied. The state seldom stores it.
+    pub(super) fn copied_until(&self, topic: &TopicRef) -> Option<Timestamp> {
+        let view = self.raft().state();
+        let (id, mirror) = answer::following_mirror(&view.state, topic)?;
+        self.mirror_workers().complete_at(mirror, id)
     }
 
     fn mirror_workers(&self) -> MutexGuard<'_, MirrorWorkers> {

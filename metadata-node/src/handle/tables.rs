@@ -17,12 +17,17 @@ impl Handle {
     pub(crate) async fn plan_table(&self, request: PlanTable) -> Result<TablePlan, Problem> {
         self.counted(self.check_leadership())?;
         let now = self.log_time();
+        // The state that is read afterwards has all records that were copied by then.
+        let copied_until = self.copied_until(&request.topic);
+
         let view = self.linearizable_at_leader().await?;
         let plan = self.counted(answer::plan_table(&view.state, &request, now))?;
         if request.claims {
             self.0.table_claims.claim(&plan);
         }
-        Ok(TablePlan { is_claimed: self.0.table_claims.is_claimed(&plan), ..plan })
+        let unsettled_since =
+            plan.unsettled_since.map(|since| copied_until.map_or(since, |copied| copied.max(since)));
+        Ok(TablePlan { is_claimed: self.0.table_claims.is_claimed(&plan), unsettled_since, ..plan })
     }
 
     pub(crate) async fn list_tables(&self, request: ListTables) -> Result<TablePage, Problem> {

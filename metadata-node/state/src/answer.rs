@@ -74,8 +74,8 @@ pub use key_erasure::{RunningPlans, blocking_objects, erasures_to_advance, list_
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, plan_merge};
 pub use mirror::{
-    count_uncopied, describe_mirrored_group, list_awaited_groups, list_copied_acls, list_mirrored_topics,
-    mirrors,
+    count_uncopied, describe_mirrored_group, following_mirror, list_awaited_groups, list_copied_acls,
+    list_mirrored_topics, mirrors,
 };
 pub use offsets::fetch_offsets;
 pub use page::{pages_to_erase, pages_to_page_in, plan_page};

@@ -83,7 +83,7 @@ impl Repair {
                 ),
                 _ => format!(
                     "accepted the {} of table {topic}; failed values are still reported\n\
-                     note: if rows were possibly missing, changes of unknown keys raise no doubt until the next snapshot\n",
+                     note: with change data capture, if rows were possibly missing, changes of unknown keys raise no doubt until the next snapshot\n",
                     counted(rows, "row")
                 ),
             })?);

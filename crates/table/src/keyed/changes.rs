@@ -22,6 +22,8 @@ pub enum Donor {
 pub struct ChangedKey {
     /// The index of the partition.
     pub partition: u32,
+    /// The offset of that record.
+    pub offset: u64,
     /// The bytes of the key.
     pub key: Box<[u8]>,
     /// Whether that record is a tombstone.
@@ -82,7 +84,8 @@ impl Changes {
                 changed.remove(&hash);
             } else {
                 let is_deleted = event.operation == Operation::Delete;
-                changed.insert(hash, ChangedKey { partition: event.id.0, key: bytes.clone(), is_deleted });
+                let (partition, offset) = event.id;
+                changed.insert(hash, ChangedKey { partition, offset, key: bytes.clone(), is_deleted });
             }
         }
         match (event.operation, key) {

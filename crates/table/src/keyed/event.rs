@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use carnax_core::partitioner::MOVED_TO_HEADER;
+use carnax_core::partitioner::{MOVED_TO_HEADER, parse_moved_to};
 
 use super::index::KeyKind;
 use super::info::{self, Action, Database, Facts};
@@ -101,8 +101,7 @@ impl Event {
             weight: memory + record.bytes() / RECORD_WEIGHT_DIVISOR,
             operation: record.operation,
             key,
-            is_move: record.value.is_none()
-                && record.headers.iter().any(|(name, _)| *name == MOVED_TO_HEADER.as_bytes()),
+            is_move: record.value.is_none() && is_move(record.partition, record.headers.iter().copied()),
             unchanged,
             table: None,
             facts: record.source.map(|source| source.facts),
@@ -131,4 +130,10 @@ impl Event {
         }
         queue.push_back(self);
     }
+}
+
+/// Whether the headers of a tombstone say that its key has moved to another partition. It then concerns only its own.
+pub fn is_move<'a>(partition: u32, mut headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> bool {
+    let header = headers.find(|(name, _)| *name == MOVED_TO_HEADER.as_bytes());
+    header.and_then(|(_, value)| parse_moved_to(value?)).is_some_and(|(target, _)| target.0 != partition)
 }

@@ -62,6 +62,10 @@ impl KeyHash {
         Self::seeded(0, &[&partition.to_be_bytes(), key].concat())
     }
 
+    pub(super) fn leading_bits(self) -> u64 {
+        (u64::from(self.0[0]) << 32) | u64::from(self.0[1])
+    }
+
     /// `key` is the identity if keys are decoded.
     pub(crate) fn of(kind: KeyKind, partition: u32, key: &[u8]) -> Self {
         match kind {

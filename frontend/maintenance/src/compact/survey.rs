@@ -36,6 +36,8 @@ pub(super) struct Survey<'a> {
     tombstones: u64,
     /// The tombstones that wait for a search of the other partitions.
     pub(super) expired: Vec<ExpiredTombstone>,
+    /// Whether such a search was not finished.
+    has_undecided: bool,
     /// A deliberate bug.
     pub(super) loses_newest: bool,
     /// Another deliberate bug.
@@ -49,6 +51,8 @@ pub(super) struct Findings {
     pub(super) removals: Removals,
     /// The end of the clean part when all of them are replaced.
     pub(super) clean_until: Offset,
+    /// The mark stays if it is above this offset.
+    pub(super) tombstones_until: Offset,
     pub(super) tombstones_left: bool,
 }
 
@@ -66,6 +70,7 @@ impl<'a> Survey<'a> {
             until: *clean_until,
             tombstones: 0,
             expired: Vec::new(),
+            has_undecided: false,
             loses_newest: false,
             ignores_strays: false,
         }
@@ -107,10 +112,11 @@ impl<'a> Survey<'a> {
     /// Removes the [expired](Self::expired) tombstones that are not needed.
     pub(super) fn settle_tombstones(&mut self) {
         for tombstone in std::mem::take(&mut self.expired) {
-            if tombstone.is_needed {
-                self.tombstones += 1;
-            } else {
+            self.has_undecided |= tombstone.is_needed.is_none();
+            if tombstone.is_needed == Some(false) {
                 self.removals.remove(tombstone.number);
+            } else {
+                self.tombstones += 1;
             }
         }
     }
@@ -143,6 +149,8 @@ impl<'a> Survey<'a> {
             parts,
             removals: self.removals,
             clean_until: self.until,
+            // Only a new mark repeats the search in a partition that gets no records.
+            tombstones_until: if self.has_undecided { *clean_until } else { *tombstones_until },
             tombstones_left: self.tombstones > 0,
         }
     }

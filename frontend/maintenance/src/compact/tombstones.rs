@@ -23,8 +23,8 @@ pub(super) const WAITING_MAX: usize = 1 << 20;
 pub(super) struct ExpiredTombstone {
     /// Its number in the removals of its round.
     pub(super) number: usize,
-    /// Whether it stays. It does until a search has finished.
-    pub(super) is_needed: bool,
+    /// Whether another partition has a value of its key; `None` until a search has finished.
+    pub(super) is_needed: Option<bool>,
     /// A collision only keeps the tombstone.
     hash: u128,
     partition: PartitionIndex,
@@ -42,7 +42,7 @@ impl ExpiredTombstone {
     ) -> Self {
         let own = partition_of(key, partition_count);
         let newer = (own, moved_to(&record.headers, own).unwrap_or(Offset::MAX));
-        Self { number, is_needed: true, hash: key_hash(0, key), partition, newer }
+        Self { number, is_needed: None, hash: key_hash(0, key), partition, newer }
     }
 
     /// Whether it may be meant for a value of its key at this position.
@@ -52,11 +52,11 @@ impl ExpiredTombstone {
     }
 }
 
-/// Reads the partitions that may have the keys of some tombstones, and finds out which of these are needed. All are if that
-/// fails, so that compaction continues.
+/// Reads the partitions that may have the keys of some tombstones, and finds out which of these are needed. If that fails,
+/// they stay undecided, so that compaction continues.
 ///
 /// It has no time limit, which would keep all tombstones of a large topic. The result cannot become outdated: a value that
-/// is appended meanwhile is newer than the tombstones.
+/// is appended meanwhile is newer than the tombstones, once a mirror has caught up.
 pub(super) async fn search(
     fetch: &Fetch,
     id: TopicId,
@@ -64,6 +64,11 @@ pub(super) async fn search(
     mut tombstones: Vec<&mut ExpiredTombstone>,
     stop: StopCheck<'_>,
 ) {
+    if topic.awaits_mirror.is_some() {
+        tracing::info!(topic = %topic.name, "kept expired tombstones: the mirror may still copy older values");
+        return;
+    }
+
     let own = tombstones.iter().map(|tombstone| tombstone.partition).collect();
     let partitions = sharing_keys(topic, &own);
 
@@ -84,7 +89,7 @@ pub(super) async fn search(
     match Box::pin(fetch.scan_partitions(topic, &partitions, stop, &mut visit)).await {
         Ok(true) => {
             for (tombstone, has_value) in tombstones.into_iter().zip(has_value) {
-                tombstone.is_needed = has_value;
+                tombstone.is_needed = Some(has_value);
             }
         }
         Ok(false) => {
@@ -119,7 +124,8 @@ mod tests {
     #[test]
     fn a_search_reads_only_the_partitions_that_can_have_the_keys() {
         let searched = |modulus, own: &[u32]| {
-            let topic = TopicSearch { name: "t".parse().unwrap(), partition_count: 8, modulus };
+            let topic =
+                TopicSearch { name: "t".parse().unwrap(), partition_count: 8, modulus, awaits_mirror: None };
             let own = own.iter().copied().map(PartitionIndex).collect();
             Vec::from_iter(sharing_keys(&topic, &own).into_iter().map(|partition| partition.0))
         };

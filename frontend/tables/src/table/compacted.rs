@@ -11,7 +11,10 @@ use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_rpc::TablePartition;
-use carnax_table::{Change, KeyHash, KeyKind, OffsetRange, Reason, RecordId, Run, StoredRow};
+use carnax_table::{
+    Change, ChangedKey, KeyHash, KeyKind, OffsetRange, Placement, Reason, RecordId, Run, SharedKey,
+    StoredRow, Table, is_move,
+};
 
 use super::Tables;
 use super::commit::{Outcome, Progress, contended};
@@ -19,19 +22,36 @@ use super::plan::Plan;
 use super::read::LogReader;
 use super::upload::{DataFiles, Upload};
 
+/// The keys of the tombstones that are looked up together.
+const TOMBSTONE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 impl Tables {
     /// Removes rows without an export: those of deleted keys, and with `max.compaction.lag.ms` also replaced ones. It needs no
     /// schemas, and passes damaged batches.
     pub(super) async fn erase(&self, plan: &Plan) -> Result<(), Problem> {
-        let table = self.metadata(plan, plan.table.version).await?;
+        let mut table = Table::clone(&*self.metadata(plan, plan.table.version).await?);
         let stored = self.files.runs(plan.table.id, &table.manifests()).await?;
         let erases = |record: &Record| record.value.is_none() || plan.compaction_lag.is_some();
+        // Only a paused table lets compaction remove tombstones that it has not exported.
+        if plan.is_paused()
+            && let Some(shared) = Box::pin(self.check_tombstones(plan, &table, &stored)).await?
+        {
+            table.set_placement(Placement::Shared(shared));
+        }
+
         let mut upload = Upload::new(self);
         let mut output = DataFiles::new(plan, table.columns(), &mut upload);
         let mut current = stored.clone();
         let mut rest = plan.backlog();
         while !rest.is_empty() && !current.is_empty() {
-            let keys = self.next_keys(plan, &mut rest, erases).await?;
+            let mut keys = BTreeSet::new();
+            self.read_next(plan, &mut rest, |partition, _, record| {
+                let key = record.key.as_ref().filter(|_| erases(record));
+                keys.extend(key.map(|key| KeyHash::in_partition(partition, key)));
+                keys.len() < limits::COMPACT_KEYS_MAX
+            })
+            .await?;
+
             let matches =
                 |row: &StoredRow| row.key_hash(KeyKind::Bytes).is_some_and(|key| keys.contains(&key));
             for run in current {
@@ -61,21 +81,53 @@ impl Tables {
         if outcome == Outcome::Committed { Ok(()) } else { Err(contended(plan)) }
     }
 
-    /// Takes the keys of the `wanted` records from the start of ranges, as many as fit into memory.
-    async fn next_keys(
+    /// Finds a tombstone in the backlog whose key has a row in another partition.
+    async fn check_tombstones(
+        &self,
+        plan: &Plan,
+        table: &Table,
+        runs: &[Run],
+    ) -> Result<Option<SharedKey>, Problem> {
+        let mut rest = plan.backlog();
+        while !rest.is_empty() && !runs.is_empty() {
+            let mut tombstones = BTreeMap::new();
+            let mut bytes = 0;
+            self.read_next(plan, &mut rest, |partition, offset, record| {
+                let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+                if let Some(key) =
+                    record.key.as_ref().filter(|_| record.value.is_none() && !is_move(partition, headers))
+                {
+                    bytes += size_of::<ChangedKey>() + key.len();
+                    let tombstone =
+                        ChangedKey { partition, offset, key: Box::from(&**key), is_deleted: true };
+                    tombstones.insert(KeyHash::in_partition(partition, key), tombstone);
+                }
+                bytes < TOMBSTONE_BYTES_MAX
+            })
+            .await?;
+
+            let shared = self.find_foreign_tombstone(plan, table, runs, &tombstones).await?;
+            if shared.is_some() {
+                return Ok(shared);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes records from the start of ranges, with their partitions and offsets, until `visit` returns false.
+    async fn read_next(
         &self,
         plan: &Plan,
         ranges: &mut Vec<OffsetRange>,
-        wanted: impl Fn(&Record) -> bool + Send + Sync,
-    ) -> Result<BTreeSet<KeyHash>, Problem> {
-        let mut keys = BTreeSet::new();
-        while !ranges.is_empty() && keys.len() < limits::COMPACT_KEYS_MAX {
+        mut visit: impl FnMut(u32, u64, &Record) -> bool + Send + Sync,
+    ) -> Result<(), Problem> {
+        let mut has_room = true;
+        while !ranges.is_empty() && has_room {
             let mut reader = LogReader::new(self, plan, ranges);
             reader
-                .read(&mut |partition, _, record| {
-                    let key = record.key.as_ref().filter(|_| wanted(record));
-                    keys.extend(key.map(|key| KeyHash::in_partition(partition.0, key)));
-                    Ok(if keys.len() < limits::COMPACT_KEYS_MAX { Continue(()) } else { Break(()) })
+                .read(&mut |partition, offset, record| {
+                    has_room = visit(partition.0, offset.0, record);
+                    Ok(if has_room { Continue(()) } else { Break(()) })
                 })
                 .await?;
             for (range, (partition, next)) in ranges.iter_mut().zip(reader.positions()) {
@@ -84,7 +136,7 @@ impl Tables {
             }
             ranges.retain(|range| range.start < range.end);
         }
-        Ok(keys)
+        Ok(())
     }
 
     /// The records of rows that key compaction has removed ahead of the export. A log of version 0.3 can also

@@ -45,7 +45,7 @@ impl Tables {
         let mut table = table.with_skipped(plan.gap());
         // A rebuild without rows can have exported tombstones.
         if let Some(placement) = stored.placement() {
-            table.set_placement(placement);
+            table.set_placement(placement.clone());
         }
         let mut converter = Converter::new(self, plan).await?;
         let mut upload = Upload::new(self);

@@ -105,8 +105,8 @@ impl Tables {
                 capture.note_split_values(&columns, &output.runs);
                 capture.finish(table);
             }
-            let export =
-                Export { plan, table, runs: kept, deletes: &deletes, changes: &changes, ranges: &ranges };
+            let rows = StoredRows { plan, table, runs: kept, deletes: &deletes };
+            let export = Export { rows, changes: &changes, ranges: &ranges };
             if let Some(placement) = Box::pin(self.placement_after(export)).await? {
                 table.set_placement(placement);
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::TopicRef;
-use carnax_table::{Change, Confirmation, Doubt, Placement, Removal, RepairRefusal, Review, Table};
+use carnax_table::{Change, Confirmation, Doubt, Removal, RepairRefusal, Review, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
@@ -127,7 +127,8 @@ impl Tables {
         let accepts_keys = *step == RepairStep::Accept && {
             let table = self.metadata(&first, first.table.version).await?;
             first.has_confused_keys(&table)
-                || matches!(table.placement(), Some(Placement::Shared | Placement::Accepted))
+                || table.key_doubt(name.as_str()).is_some()
+                || table.accepts_keys()
         };
         if !first.is_cdc && !accepts_keys {
             let detail = format!("table {name} has no source to be repaired from: its table.mode is not cdc");
@@ -204,7 +205,9 @@ impl Tables {
                 let undo = way_back(&plan).filter(|_| removes_rows && !stored.is_removing_rows());
                 (undo.map(|undo| table.with_undo(undo)).unwrap_or(table), Progress::unchanged(&plan))
             }
-            RepairStep::Accept if !plan.is_cdc => (stored.with_accepted_keys(), Progress::unchanged(&plan)),
+            RepairStep::Accept if !plan.is_cdc => {
+                (stored.with_accepted_keys(plan.topic.partition_count), Progress::unchanged(&plan))
+            }
             RepairStep::Accept => {
                 let known = self.metadata(first, first.table.version).await?.change_doubts(topic);
                 let is_known =

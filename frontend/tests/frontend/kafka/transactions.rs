@@ -8,6 +8,7 @@ mod errors;
 mod offsets;
 mod operators;
 mod readers;
+mod tables;
 mod waits;
 
 use std::collections::BTreeMap;

@@ -289,10 +289,16 @@ fn plan_round(state: &State, candidate: &CompactionCandidate) -> Option<Compacti
         slices.extend(source);
         ControlFlow::Continue(())
     });
-    let search = (tombstones_until > Offset::ZERO && topic.may_have_strays()).then(|| TopicSearch {
+    let clean_since = known.mark.map(|(_, since)| since);
+    let mirror = state.mirrors.following(on.topic).filter(|_| topic.partition_count() > 1);
+    let awaits_mirror = clean_since.filter(|_| mirror.is_some_and(|row| row.topic.complete_at < clean_since));
+    let needs_search =
+        tombstones_until > Offset::ZERO && (topic.may_have_strays() || awaits_mirror.is_some());
+    let search = needs_search.then(|| TopicSearch {
         name: topic.name.clone(),
         partition_count: topic.partition_count(),
         modulus: topic.key_modulus(),
+        awaits_mirror,
     });
     (!slices.is_empty()).then_some(CompactionRound {
         on,

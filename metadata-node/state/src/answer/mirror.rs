@@ -4,8 +4,10 @@ mod uncopied;
 
 use std::ops::Bound;
 
+use carnax_core::id::TopicId;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
+use carnax_rpc::TopicRef;
 use carnax_rpc::acl::{AclPage, REQUEST_ACLS_MAX};
 use carnax_rpc::mirror::{
     DescribeMirroredGroup, GroupStatus, ListAwaitedGroups, ListCopiedAcls, ListMirroredTopics, Mirror,
@@ -20,6 +22,12 @@ use crate::log::topic::PartitionRef;
 /// All mirrors, in order of their creation.
 pub fn mirrors(state: &State) -> Vec<Mirror> {
     state.mirrors.by_id.values().cloned().collect()
+}
+
+/// The id of a topic, and the mirror that still copies it.
+pub fn following_mirror<'a>(state: &'a State, topic: &TopicRef) -> Option<(TopicId, &'a Mirror)> {
+    let (id, _) = state.topics.resolve(topic).ok()?;
+    Some((id, state.mirrors.by_id.get(&state.mirrors.following(id)?.topic.mirror)?))
 }
 
 /// A page of the topics of a mirror; empty if it does not exist.

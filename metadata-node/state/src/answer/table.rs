@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::id::{LogIndex, TableId};
+use carnax_core::id::{LogIndex, TableId, TopicId};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -66,7 +66,9 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         partitions: partitions.collect(),
         incarnation: state.cluster()?.incarnation,
         log_time: now,
+        unsettled_since: unsettled_since(state, topic_id, topic),
         has_keys_in_place: !topic.may_have_strays()
+            && state.mirrors.following(topic_id).is_none()
             && topic.partitions.iter().all(|partition| partition.lost_strays.is_none()),
         grace_ms: millis(state.settings.typed.table_grace),
         commit_deadline_ms: millis(state.settings.typed.commit_deadline),
@@ -76,6 +78,18 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         deletions_paused_at: (time < now).then_some(time),
         is_claimed: false,
     })
+}
+
+/// Since when acknowledged records may be missing below the stable offsets.
+fn unsettled_since(state: &State, id: TopicId, topic: &Topic) -> Option<Timestamp> {
+    // A mirror copies only committed records.
+    if let Some(row) = state.mirrors.following(id) {
+        return Some(row.topic.complete_at.unwrap_or(Timestamp::EPOCH));
+    }
+
+    let has_open_records = topic.partitions.iter().any(|partition| partition.stable_offset() < partition.end);
+    has_open_records
+        .then(|| state.transactions.oldest_open().map_or(Timestamp::EPOCH, |(_, open)| open.last_used))
 }
 
 fn backlog_until(state: &State, table: &Table, topic: &Topic, now: Timestamp) -> Option<Timestamp> {

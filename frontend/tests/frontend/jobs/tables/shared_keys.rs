@@ -5,9 +5,10 @@
 use std::time::Duration;
 
 use carnax_core::partitioner::partition_of;
+use carnax_object_store::FaultRates;
 use serde_json::{Value, json};
 
-use super::reader::{LOAD, append, describe, load, numbers, start_with_table, work_after};
+use super::reader::{LOAD, append, configure, describe, load, numbers, start_with_table, work_after};
 use crate::frontend::support::Frontend;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -118,6 +119,25 @@ async fn keys_that_stay_in_a_partition_of_their_producers_choice_are_ordinary() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn tombstones_go_however_long_their_search_takes() {
+    let frontend = start().await;
+    configure(&frontend, "table.mode", "off").await;
+    for key in keys_in(0, 2).take(2) {
+        put(&frontend, 1, &key, None).await;
+    }
+
+    for _ in 0..4 {
+        for partition in 0..2 {
+            put(&frontend, partition, &format!("last-{partition}"), Some(0)).await;
+        }
+        frontend.store.set_rates(FaultRates { delay_max: HOUR, ..FaultRates::default() });
+        work_after(&frontend, HOUR).await;
+        frontend.store.set_rates(FaultRates::default());
+    }
+    assert!(tombstones(&frontend, 1).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_key_that_added_partitions_have_moved_makes_the_table_uncertain_until_its_repair() {
     for accepts in [false, true] {
         let frontend = start().await;
@@ -182,10 +202,12 @@ async fn a_row_that_has_outlived_its_record_is_found_after_added_partitions() {
 }
 
 /// Long keys make the backlog so heavy that it needs several exports. The tombstone is in the partition that is read first, and
-/// has the earlier timestamp. librdkafka puts "alive" into partition 1, and the other keys into partition 0.
+/// has the earlier timestamp.
 #[tokio::test(start_paused = true)]
-async fn a_large_backlog_with_a_tombstone_is_in_doubt_unless_one_known_partitioner_explains_it() {
-    for (key, expected) in [("alive", json!(["complete", null])), ("d", json!(["uncertain", "shared_keys"]))]
+async fn a_large_backlog_with_a_tombstone_is_in_doubt_only_if_another_partition_has_its_key() {
+    let complete = json!(["complete", null]);
+    for (key, expected) in
+        [("alive", &complete), ("other", &complete), ("d", &json!(["uncertain", "shared_keys"]))]
     {
         let frontend = start().await;
         append(&frontend, json!([{"partition": 1, "key": key, "value": r#"{"n":1}"#}])).await;
@@ -194,7 +216,7 @@ async fn a_large_backlog_with_a_tombstone_is_in_doubt_unless_one_known_partition
             put(&frontend, 0, &"k".repeat(LONG_KEY_BYTES), Some(2)).await;
         }
 
-        assert_eq!(condition(&frontend).await, expected);
+        assert_eq!(&condition(&frontend).await, expected);
     }
 }
 
@@ -212,4 +234,58 @@ async fn a_table_that_may_have_missed_a_trimmed_tombstone_is_in_doubt_until_it_i
 
     frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
     assert_eq!(numbers(&frontend).await, [1]);
+
+    put(&frontend, 0, &key, Some(2)).await;
+    assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]), "new records are checked");
+    let message = describe(&frontend).await["condition"]["causes"][0].to_string();
+    assert!(message.contains("offset 1 of partition 0 is also in partition 1"), "{message}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn added_partitions_end_the_acceptance_of_shared_keys() {
+    let frontend = start().await;
+    let key = keys_in(2, 4).next().unwrap();
+    for partition in 0..2 {
+        put(&frontend, partition, &key, Some(1)).await;
+    }
+    frontend.get(LOAD).await;
+    frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.ok();
+    put(&frontend, 0, &key, Some(2)).await;
+    assert_eq!(condition(&frontend).await, json!(["complete", null]));
+
+    frontend.call("PATCH", "/v1/topics/t", &[], json!({"partitions": 4}).to_string()).await.ok();
+    put(&frontend, 2, &key, None).await;
+    assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_table_notices_a_tombstone_for_a_row_of_another_partition() {
+    let frontend = start().await;
+    let key = keys_in(0, 2).next().unwrap();
+    put(&frontend, 0, &key, Some(1)).await;
+    load(&frontend).await;
+    frontend.call("DELETE", "/v1/topics/t/partitions/0/records?before=1", &[], "").await.ok();
+
+    configure(&frontend, "table.mode", "off").await;
+    put(&frontend, 1, &key, None).await;
+    for _ in 0..2 {
+        compact(&frontend).await;
+    }
+    assert!(tombstones(&frontend, 1).await.is_empty());
+
+    configure(&frontend, "table.mode", "columns").await;
+    assert_eq!(condition(&frontend).await, json!(["uncertain", "shared_keys"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_valid_header_makes_a_tombstone_a_move() {
+    for (header, state) in [("0:0", "complete"), ("banana", "uncertain"), ("1:0", "uncertain")] {
+        let frontend = start().await;
+        let key = keys_in(0, 2).next().unwrap();
+        put(&frontend, 0, &key, Some(1)).await;
+        let headers = json!([{"key": "carnax-moved-to", "value": header}]);
+        append(&frontend, json!([{"partition": 1, "key": key, "value": null, "headers": headers}])).await;
+
+        assert_eq!(condition(&frontend).await[0], state, "{header}");
+    }
 }

@@ -5,6 +5,7 @@ mod groups;
 pub(crate) mod level_14;
 mod reasons;
 mod retention;
+mod tombstones;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId};
