@@ -11,6 +11,7 @@ mod frontend {
     mod bootstrapped_store;
     pub mod fake_metadata;
     pub mod network;
+    mod relay;
     mod removals;
     pub mod support;
 
@@ -32,6 +33,7 @@ mod frontend {
     mod jobs;
     mod kafka;
     mod limits;
+    mod members;
     mod queues;
     mod quotas;
     mod reasons;

@@ -107,6 +107,9 @@ pub struct FrontendReported {
     /// The feature level of the cluster; `None` from a node of release 0.7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u32>,
+    /// The addresses of all metadata nodes; empty from a node of release 0.7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
 }
 
 /// Reports each change of the list of brokers, for as long as the node leads. If the caller closes the stream or its

@@ -75,7 +75,7 @@ pub struct Settings {
     /// Listen address of the HTTP API.
     #[arg(long, env = "CARNAX_LISTEN", value_name = "HOST:PORT", default_value = "127.0.0.1:8080")]
     pub listen: String,
-    /// Addresses of metadata nodes, comma-separated; the list may be incomplete.
+    /// Addresses of metadata nodes, comma-separated. The frontend learns the other members from them.
     #[arg(long, env = "CARNAX_METADATA", value_name = "HOST:PORT,…", value_delimiter = ',', required = true)]
     pub metadata: Vec<String>,
     /// Object store for segments: s3://bucket/prefix, gs://…, az://…, file:///dir or memory://name.

@@ -4,11 +4,15 @@
 //! if it is known. Each attempt has a shorter timeout than the whole call, so that an unresponsive node does not use up
 //! the deadline. The commit feed uses the same node as the queries.
 //!
+//! The configured addresses are only seeds. The client learns the members from its first status and from each
+//! [report](MetadataClient::report).
+//!
 //! Below the floor of feature levels, every call fails with `unavailable`, except for the status of a node.
 //!
 //! This module never decides what an error means for an append; `append::commit` does.
 
 mod acls;
+mod addresses;
 mod backup;
 mod commit;
 mod failure;
@@ -29,7 +33,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{AnyReply, CallError, Channel, EncodedCall};
-use carnax_rpc::{Call, ClusterStatus, DescribeCluster, NodeProgress};
+use carnax_rpc::{Call, ClusterStatus, DescribeCluster, FrontendReported, NodeProgress, ReportFrontend};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::OnceCell;
@@ -40,7 +44,7 @@ pub use self::failure::{CommandError, is_at_limit, is_node_error, no_quorum};
 use self::failure::{describe_refusal, is_final, not_done_in_time};
 pub use self::floor::floor_refusal;
 use self::repeated::RepeatedCalls;
-use self::routing::Nodes;
+use self::routing::{Nodes, is_answer};
 use self::waiting::Survey;
 use crate::config::CallSettings;
 use crate::health::{Health, Status};
@@ -63,20 +67,20 @@ impl MetadataClient {
     /// Creates a client without connecting.
     ///
     /// # Errors
-    /// `addresses` is empty or contains an invalid address.
+    /// `seeds` is empty or contains an invalid address.
     pub fn new(
         network: Arc<dyn Network>,
-        addresses: &[String],
+        seeds: &[String],
         settings: CallSettings,
         health: Health,
     ) -> std::io::Result<Self> {
-        if addresses.is_empty() {
+        if seeds.is_empty() {
             return Err(std::io::Error::new(
                 std::io::ErrorKind::InvalidInput,
                 "no metadata nodes configured",
             ));
         }
-        let nodes = Mutex::new(Nodes::new(network, addresses)?);
+        let nodes = Mutex::new(Nodes::new(network, seeds)?);
         Ok(Self {
             settings,
             health,
@@ -90,6 +94,21 @@ impl MetadataClient {
     /// Makes later calls use new connections.
     pub fn reconnect(&self) {
         self.nodes().reconnect();
+    }
+
+    /// Sends a report to the leader as an [idempotent command](Self::idempotent_command), and follows the membership in its reply.
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    pub async fn report(&self, report: ReportFrontend) -> Result<FrontendReported, CommandError> {
+        let reported = self.idempotent_command(report).await?;
+        self.nodes().set_members(reported.members.clone());
+        Ok(reported)
+    }
+
+    /// Whether the client needs a [report](Self::report) to follow the membership.
+    pub fn has_outdated_members(&self) -> bool {
+        self.nodes().addresses.is_outdated(Instant::now())
     }
 
     /// Whether calls for the node at this address go through another one, because it leads and does not answer this frontend.
@@ -129,7 +148,7 @@ impl MetadataClient {
                 self.confirm_floor_for(query.name(), end).await?;
             }
 
-            let mut retries = Retries::new(self.nodes().configured.len());
+            let mut retries = self.retries();
             let mut needs_leader = false;
             loop {
                 if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
@@ -147,7 +166,7 @@ impl MetadataClient {
                     Err(error) => error,
                 };
                 tracing::debug!(%error, call = query.name(), "metadata query failed, retrying");
-                // The leader need not be a configured node, or reachable without a relay.
+                // The leader need not be a known node, or reachable without a relay.
                 needs_leader |= error.code() == ErrorCode::NotLeader;
                 if !retries.wait_until(end).await {
                     return Err(no_quorum(query.name(), &error));
@@ -157,15 +176,17 @@ impl MetadataClient {
     }
 
     async fn try_query(&self, query: &EncodedCall, timeout: Duration) -> Result<AnyReply, CallError> {
-        let (index, node) = self.current();
-        let mut attempt = QueryAttempt { client: self, index, waiting_since: Some(Instant::now()) };
+        let node = self.current();
+        let mut attempt = QueryAttempt { client: self, node: &node, waiting_since: Some(Instant::now()) };
         let result = node.call_encoded(query, timeout).await.map_err(describe_refusal);
         attempt.finish();
+
+        self.nodes().addresses.note_call(node.address(), is_answer(result.as_ref().err()));
         match &result {
             Ok(_) => {}
             Err(CallError::Refused(problem)) if is_final(problem) || problem.code == ErrorCode::NotLeader => {
             }
-            Err(_) => self.switch_from(index),
+            Err(_) => self.switch_from(&node),
         }
         result
     }
@@ -189,7 +210,7 @@ impl MetadataClient {
             let end = Instant::now() + self.settings.deadline;
             self.confirm_floor_for(command.name(), end).await?;
 
-            let mut retries = Retries::new(self.nodes().configured.len());
+            let mut retries = self.retries();
             loop {
                 let error = match self.try_at_responsive_node(command, end).await {
                     Ok(reply) => return Ok(reply),
@@ -220,17 +241,17 @@ impl MetadataClient {
         command: &EncodedCall,
         end: Instant,
     ) -> Result<AnyReply, CallError> {
-        let (index, node) = self.command_node();
+        let (current, node) = self.command_node();
         let is_responsive = self.nodes().responsive.as_ref().map(Channel::address) == Some(node.address());
         if !is_responsive
             && let Err(CallError::NotSent { address, reason } | CallError::NoAnswer { address, reason, .. }) =
-                self.learn(index, &node, node.call(DescribeCluster {}, self.try_timeout(end)).await)
+                self.learn(&current, &node, node.call(DescribeCluster {}, self.try_timeout(end)).await)
         {
             return Err(CallError::NotSent { address, reason });
         }
         let timeout = end.duration_since(Instant::now());
         let reply = node.call_encoded(command, timeout + NodeProgress::SLOW_WAIT_MAX);
-        self.learn(index, &node, self.wait_for_only_attempt(&node, command.name(), timeout, reply).await)
+        self.learn(&current, &node, self.wait_for_only_attempt(&node, command.name(), timeout, reply).await)
     }
 
     /// Sends an idempotent command, with retries until the deadline. It is also retried after an attempt without a
@@ -260,7 +281,7 @@ impl MetadataClient {
         let end = Instant::now() + self.settings.deadline;
         self.confirm_floor_for(call, end).await?;
 
-        let mut retries = Retries::new(self.nodes().configured.len());
+        let mut retries = self.retries();
         // The error of the last attempt that may have taken effect.
         let mut unknown = None;
         loop {
@@ -316,14 +337,19 @@ impl MetadataClient {
     ) -> Result<T, CallError> {
         self.confirm_floor_for(DescribeCluster::NAME, Instant::now() + self.settings.try_timeout).await?;
 
-        let (index, node) = self.command_node();
-        self.learn(index, &node, exchange(node.clone()).await)
+        let (current, node) = self.command_node();
+        self.learn(&current, &node, exchange(node.clone()).await)
     }
 
     /// Learns from the result of a call at the [`command_node`](Self::command_node) where to send the next one.
-    fn learn<T>(&self, index: usize, node: &Channel, result: Result<T, CallError>) -> Result<T, CallError> {
+    fn learn<T>(
+        &self,
+        current: &Channel,
+        node: &Channel,
+        result: Result<T, CallError>,
+    ) -> Result<T, CallError> {
         let result = result.map_err(describe_refusal);
-        self.nodes().learn(index, node, result.as_ref().err());
+        self.nodes().learn(current, node, result.as_ref().err());
         result
     }
 
@@ -341,7 +367,7 @@ impl MetadataClient {
         node.call(query, self.settings.try_timeout).await
     }
 
-    /// Sends a query to all configured nodes at once, without retries. The results come in the order of their arrival, each
+    /// Sends a query to all seeds and members at once, without retries. The results come in the order of their arrival, each
     /// with the address of its node.
     pub fn query_all<C: Call + Clone>(
         &self,
@@ -352,32 +378,35 @@ impl MetadataClient {
             let query = query.clone();
             async move { (node.address().to_owned(), node.call(query, timeout).await) }
         };
-        let nodes = self.nodes().configured.clone();
+        let nodes = self.nodes().all();
         nodes.into_iter().map(call).collect::<FuturesUnordered<_>>()
     }
 
-    fn current(&self) -> (usize, Channel) {
-        let nodes = self.nodes();
-        let index = *nodes.current.borrow();
-        (index, nodes.configured[index].clone())
+    fn current(&self) -> Channel {
+        self.nodes().current.borrow().clone()
     }
 
-    /// The index of the current node, and the node for commands.
-    fn command_node(&self) -> (usize, Channel) {
-        let (index, current) = self.current();
-        (index, self.nodes().leader.clone().unwrap_or(current))
+    /// The current node, and the node for commands.
+    fn command_node(&self) -> (Channel, Channel) {
+        let current = self.current();
+        let node = self.nodes().leader.clone().unwrap_or_else(|| current.clone());
+        (current, node)
     }
 
     /// Waits until another node than this one is the current one.
-    async fn switched_from(&self, index: usize) {
+    async fn switched_from(&self, node: &Channel) {
         let mut current = self.nodes().current.subscribe();
         // The channel never closes, because `self` holds the sender.
-        let _ = current.wait_for(|current| *current != index).await.map(drop);
+        let _ = current.wait_for(|current| current.address() != node.address()).await.map(drop);
     }
 
     /// Makes the next node the current one, unless another call already did.
-    fn switch_from(&self, index: usize) {
-        self.nodes().switch_from(index);
+    fn switch_from(&self, node: &Channel) {
+        self.nodes().switch_from(node.address());
+    }
+
+    fn retries(&self) -> Retries {
+        Retries::new(self.nodes().addresses.all().count())
     }
 
     fn try_timeout(&self, end: Instant) -> Duration {
@@ -393,7 +422,7 @@ impl MetadataClient {
 /// node that hangs.
 struct QueryAttempt<'a> {
     client: &'a MetadataClient,
-    index: usize,
+    node: &'a Channel,
     waiting_since: Option<Instant>,
 }
 
@@ -406,7 +435,7 @@ impl QueryAttempt<'_> {
 impl Drop for QueryAttempt<'_> {
     fn drop(&mut self) {
         if self.waiting_since.is_some_and(|since| since.elapsed() >= waiting::LATE) {
-            self.client.switch_from(self.index);
+            self.client.switch_from(self.node);
         }
     }
 }

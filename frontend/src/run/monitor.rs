@@ -152,7 +152,7 @@ impl Monitor {
     async fn report(&self, report: ReportFrontend) -> Option<bool> {
         loop {
             let sent = self.services.clock.wall();
-            match self.services.client.idempotent_command(report.clone()).await.map_err(Problem::from) {
+            match self.services.client.report(report.clone()).await.map_err(Problem::from) {
                 Ok(reported) => {
                     self.set_fenced(None);
                     self.feature_level.send_replace(reported.feature_level.unwrap_or(0));

@@ -20,22 +20,23 @@ impl Frontend {
         self.services.health.requests.have_trouble()
     }
 
-    /// Tells the metadata leader about the requests since the last report, if there are any.
+    /// Tells the metadata leader about the requests since the last report, if there are any. A frontend without
+    /// requests reports only to learn the members.
     ///
     /// Cancellation: the report may be lost, as after a failure.
     pub fn report_outcomes(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let features = self.services.health.requests.take();
-            if features.is_empty() {
+            if features.is_empty() && !self.services.client.has_outdated_members() {
                 return;
             }
 
             let frontend = self.services.accept.context.name.clone();
-            let outcomes = Some(FrontendOutcomes { frontend, features, store_outage: None });
+            let outcomes =
+                (!features.is_empty()).then_some(FrontendOutcomes { frontend, features, store_outage: None });
             // Without the other parts, it takes over no clients, and needs no identity.
             let report = ReportFrontend { process: 0, health: None, broker: None, outcomes };
-            let reported =
-                tokio::time::timeout(REPORT_TIMEOUT, self.services.client.idempotent_command(report)).await;
+            let reported = tokio::time::timeout(REPORT_TIMEOUT, self.services.client.report(report)).await;
             if !matches!(reported, Ok(Ok(_))) {
                 tracing::debug!("failed to report the outcomes of requests");
             }

@@ -17,12 +17,19 @@ use prometheus::IntGauge;
 use super::membership;
 use super::{DEADLINE, Handle, NO_TIME};
 
+/// The time in which all frontends report to a new leader, and so learn the members.
+const FRONTENDS_FOLLOW_WITHIN: Duration = Duration::from_secs(2);
+
 impl Handle {
     pub(crate) async fn add_node(&self, request: AddNode) -> Result<MembershipChanged, Problem> {
         self.counted(membership::add(self, request).await)
     }
 
+    /// A new leader waits first: the node may be the only one that a frontend knows, and is about to be stopped.
     pub(crate) async fn remove_node(&self, request: RemoveNode) -> Result<MembershipChanged, Problem> {
+        if let Some(leads_for) = self.raft().status().leads_for {
+            tokio::time::sleep(FRONTENDS_FOLLOW_WITHIN.saturating_sub(leads_for)).await;
+        }
         self.counted(membership::remove(self, request.node).await)
     }
 

@@ -39,7 +39,8 @@ impl Handle {
             report.outcomes.as_ref().is_some_and(|outcomes| self.note_outcomes(term, outcomes));
         let reported = self.counted(self.0.parts.frontends.report(term, report))?;
         let feature_level = Some(self.feature_level().0);
-        Ok(FrontendReported { time: self.agreed_time(), requests_fail, feature_level, ..reported })
+        let members = self.raft().status().members.into_iter().map(|member| member.address).collect();
+        Ok(FrontendReported { time: self.agreed_time(), requests_fail, feature_level, members, ..reported })
     }
 
     /// Reports changes of the brokers until this leadership ends or `shutdown` is cancelled.

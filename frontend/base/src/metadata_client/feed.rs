@@ -234,7 +234,7 @@ impl CommitFeed {
     async fn stay_open(&self, client: &MetadataClient) {
         let stays = self.bugs.makes(DeliberateBug::FeedStaysOnIsolatedNode);
         let mut failures: u32 = 0;
-        let (mut index, mut node) = client.current();
+        let mut node = client.current();
         loop {
             let follow = async {
                 let _ended = EndOfFeed(self);
@@ -246,18 +246,18 @@ impl CommitFeed {
             };
             let result = tokio::select! {
                 biased;
-                () = client.switched_from(index), if !stays => Ok(()),
+                () = client.switched_from(&node), if !stays => Ok(()),
                 result = follow => result,
             };
             tracing::debug!(?result, "commit feed ended, reconnecting");
             let keeps_node = stays && matches!(result, Ok(()) | Err(CallError::Refused(_)));
             if !keeps_node {
-                client.switch_from(index);
+                client.switch_from(&node);
             }
             failures = failures.saturating_add(1);
             tokio::time::sleep(BACKOFF.delay(failures)).await;
             if !keeps_node {
-                (index, node) = client.current();
+                node = client.current();
             }
         }
     }

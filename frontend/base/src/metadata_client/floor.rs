@@ -14,7 +14,7 @@ use carnax_rpc::{Call, ClusterStatus, DescribeCluster, level};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::{MetadataClient, QueryAttempt, Retries, no_quorum};
+use super::{MetadataClient, QueryAttempt, no_quorum};
 use crate::health::Status;
 
 /// Why a node has not confirmed the floor.
@@ -55,7 +55,7 @@ impl MetadataClient {
         end: Instant,
     ) -> BoxFuture<'_, Result<&ClusterStatus, Problem>> {
         Box::pin(async move {
-            let mut retries = Retries::new(self.nodes().configured.len());
+            let mut retries = self.retries();
             let mut too_low = None;
 
             loop {
@@ -79,19 +79,20 @@ impl MetadataClient {
 
     /// Asks the current node, and leaves it unless its answer decides.
     async fn ask_node_for_floor(&self, timeout: Duration) -> Result<&ClusterStatus, Unconfirmed> {
-        let (index, node) = self.current();
+        let node = self.current();
         let end = Instant::now() + timeout;
         let ask = || async {
             let answer = node.call(DescribeCluster {}, end.duration_since(Instant::now())).await;
             let status = answer.map_err(Unconfirmed::Unknown)?;
             check_level(&status)?;
+            self.nodes().set_members(status.nodes.iter().map(|node| node.address.clone()).collect());
             if self.health.update(|status| status.below_floor = None).below_floor.is_some() {
                 tracing::info!(level = status.feature_level, "feature level has risen, serving clients");
             }
             Ok(status)
         };
 
-        let mut attempt = QueryAttempt { client: self, index, waiting_since: Some(Instant::now()) };
+        let mut attempt = QueryAttempt { client: self, node: &node, waiting_since: Some(Instant::now()) };
         // The timeout of the call does not cover the wait for the query of another caller.
         let result = tokio::time::timeout_at(end, self.first_status.get_or_try_init(ask)).await;
         attempt.finish();
@@ -102,7 +103,7 @@ impl MetadataClient {
             Err(Unconfirmed::Unknown(CallError::NotSent { address, reason }))
         });
         if matches!(result, Err(Unconfirmed::Unknown(_) | Unconfirmed::MayRise(_))) {
-            self.switch_from(index);
+            self.switch_from(&node);
         }
         result
     }

@@ -15,21 +15,22 @@ use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::addresses::Addresses;
 use super::failure::is_final;
 
-/// Maximum number of nodes that are not configured but were reported by other nodes.
-const DISCOVERED_MAX: usize = 64;
+/// Maximum number of channels, unless there are more seeds and members.
+const CHANNELS_MAX: usize = 64;
 /// For how long a node counts as unreachable after an unanswered command: enough to try all other nodes.
 const UNANSWERED_EXPIRY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Nodes {
     network: Arc<dyn Network>,
-    pub(super) configured: Vec<Channel>,
-    /// Nodes that are not configured, by address.
-    discovered: BTreeMap<String, Channel>,
-    /// Index of the configured node for queries, and for commands if the leader is unknown.
-    pub(super) current: watch::Sender<usize>,
+    pub(super) addresses: Addresses,
+    /// By address. It has all `addresses`, and others that nodes have named.
+    channels: BTreeMap<String, Channel>,
+    /// The node for queries, and for commands if the leader is unknown.
+    pub(super) current: watch::Sender<Channel>,
     /// The leader, or the node that relays to it.
     pub(super) leader: Option<Channel>,
     /// The node that has answered the last command.
@@ -39,14 +40,17 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub(super) fn new(network: Arc<dyn Network>, addresses: &[String]) -> io::Result<Self> {
-        let configured =
-            addresses.iter().map(|address| channel(&network, address)).collect::<Result<_, _>>()?;
+    /// `seeds` must not be empty.
+    pub(super) fn new(network: Arc<dyn Network>, seeds: &[String]) -> io::Result<Self> {
+        let mut channels = BTreeMap::new();
+        for seed in seeds {
+            channels.insert(seed.clone(), channel(&network, seed)?);
+        }
         Ok(Self {
             network,
-            configured,
-            discovered: BTreeMap::new(),
-            current: watch::Sender::new(0),
+            addresses: Addresses::new(seeds),
+            current: watch::Sender::new(channels[&seeds[0]].clone()),
+            channels,
             leader: None,
             responsive: None,
             unanswered: BTreeMap::new(),
@@ -54,18 +58,39 @@ impl Nodes {
     }
 
     pub(super) fn reconnect(&mut self) {
-        for node in &mut self.configured {
-            *node = channel(&self.network, node.address()).expect("the address was valid before");
+        self.channels.retain(|address, _| self.addresses.contains(address));
+        for (address, node) in &mut self.channels {
+            *node = channel(&self.network, address).expect("the address was valid before");
         }
-        self.discovered.clear();
+        self.current.send_modify(|current| *current = self.channels[current.address()].clone());
+
+        self.addresses.expire(Instant::now());
         self.unanswered.clear();
         self.responsive = None;
         self.leader = self.leader.take().and_then(|leader| self.channel_to(leader.address()));
     }
 
-    /// Learns from the outcome of a command at `node`. `index` was the current node when it was sent.
-    pub(super) fn learn(&mut self, index: usize, node: &Channel, error: Option<&CallError>) {
-        let has_answered = matches!(error, None | Some(CallError::Refused(_)));
+    /// The seeds and the members.
+    pub(super) fn all(&self) -> Vec<Channel> {
+        self.addresses.all().map(|address| self.channels[address].clone()).collect()
+    }
+
+    /// Follows the membership. A removed node that still runs gets no log, so its queries would only time out.
+    pub(super) fn set_members(&mut self, mut members: Vec<String>) {
+        members.retain(|address| self.open(address).is_some());
+        for address in self.addresses.set_members(&members, Instant::now()) {
+            self.switch_from(&address);
+            self.leader.take_if(|leader| leader.address() == address);
+            if !self.addresses.contains(&address) {
+                self.channels.remove(&address);
+            }
+        }
+    }
+
+    /// Learns from the outcome of a command at `node`. `current` was the current node when it was sent.
+    pub(super) fn learn(&mut self, current: &Channel, node: &Channel, error: Option<&CallError>) {
+        let has_answered = is_answer(error);
+        self.addresses.note_call(node.address(), has_answered);
         self.responsive = has_answered.then(|| node.clone());
         self.unanswered.retain(|address, at| address != node.address() && at.elapsed() < UNANSWERED_EXPIRY);
         if !has_answered {
@@ -74,16 +99,16 @@ impl Nodes {
 
         match error {
             Some(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
-                self.update_leader(problem.facts.leader_address.as_deref(), node, index);
+                self.update_leader(problem.facts.leader_address.as_deref(), node, current);
             }
             Some(CallError::Refused(problem)) if is_final(problem) => {}
-            Some(_) => self.update_leader(None, node, index),
+            Some(_) => self.update_leader(None, node, current),
             None => {}
         }
     }
 
     /// Sets the leader after a call to `failed` failed. `address` is the leader that the failed node reported, if any.
-    fn update_leader(&mut self, address: Option<&str>, failed: &Channel, index: usize) {
+    fn update_leader(&mut self, address: Option<&str>, failed: &Channel, current: &Channel) {
         // Another call has already found a new way to the leader.
         if self.leader.as_ref().is_some_and(|leader| route(leader) != route(failed)) {
             return;
@@ -101,11 +126,9 @@ impl Nodes {
             None => None,
         };
         if self.leader.is_none() {
-            self.switch_from(index);
+            self.switch_from(current.address());
             // The former leader may be the next node.
-            if let Some(failed) = self.configured.iter().position(|node| node.address() == failed.address()) {
-                self.switch_from(failed);
-            }
+            self.switch_from(failed.address());
         }
     }
 
@@ -127,34 +150,42 @@ impl Nodes {
         }
     }
 
-    /// Sends queries to the leader, if it is configured and reachable.
+    /// Sends queries to the leader, if it is reachable without a relay.
     pub(super) fn switch_to_leader(&self) {
-        let leader = self.leader.as_ref().map(route);
-        if let Some(index) = self.configured.iter().position(|node| Some(route(node)) == leader) {
-            self.current.send_replace(index);
+        if let Some(leader) = &self.leader
+            && leader.relay_target().is_none()
+            && self.addresses.contains(leader.address())
+        {
+            self.current.send_replace(leader.clone());
         }
     }
 
-    pub(super) fn switch_from(&self, index: usize) {
-        if *self.current.borrow() == index {
-            self.current.send_replace((index + 1) % self.configured.len());
+    pub(super) fn switch_from(&self, address: &str) {
+        if self.current.borrow().address() == address {
+            let next = self.addresses.after(address, Instant::now());
+            self.current.send_replace(self.channels[next].clone());
         }
     }
 
+    /// `None` if the address is invalid.
     pub(super) fn channel_to(&mut self, address: &str) -> Option<Channel> {
-        if let Some(node) = self.configured.iter().find(|node| node.address() == address) {
-            return Some(node.clone());
+        if self.channels.len() >= CHANNELS_MAX {
+            self.channels.retain(|address, _| self.addresses.contains(address));
         }
-        if let Some(node) = self.discovered.get(address) {
-            return Some(node.clone());
-        }
-        let node = channel(&self.network, address).ok()?;
-        if self.discovered.len() >= DISCOVERED_MAX {
-            self.discovered.clear();
-        }
-        self.discovered.insert(address.to_owned(), node.clone());
-        Some(node)
+        self.open(address).cloned()
     }
+
+    fn open(&mut self, address: &str) -> Option<&Channel> {
+        if !self.channels.contains_key(address) {
+            self.channels.insert(address.to_owned(), channel(&self.network, address).ok()?);
+        }
+        self.channels.get(address)
+    }
+}
+
+/// Whether a node has answered a call that has ended with this error, if any.
+pub(super) fn is_answer(error: Option<&CallError>) -> bool {
+    matches!(error, None | Some(CallError::Refused(_)))
 }
 
 fn route(node: &Channel) -> (&str, Option<&str>) {
@@ -174,15 +205,15 @@ mod tests {
 
     /// Lets the next command fail: the node names a leader, or does not answer.
     fn fail<'a>(nodes: &'a mut Nodes, leader: Option<&str>) -> Option<(&'a str, Option<&'a str>)> {
-        let index = *nodes.current.borrow();
-        let node = nodes.leader.clone().unwrap_or_else(|| nodes.configured[index].clone());
+        let current = nodes.current.borrow().clone();
+        let node = nodes.leader.clone().unwrap_or_else(|| current.clone());
         let error = match leader {
             Some(leader) => Problem::new(ErrorCode::NotLeader, "")
                 .with(|facts| facts.leader_address = Some(leader.to_owned()))
                 .into(),
             None => CallError::NotSent { address: String::new(), reason: String::new() },
         };
-        nodes.learn(index, &node, Some(&error));
+        nodes.learn(&current, &node, Some(&error));
         nodes.leader.as_ref().map(route)
     }
 

@@ -95,13 +95,13 @@ impl MetadataClient {
         }
     }
 
-    /// Asks `awaited` and the configured nodes in each round that no other command has begun.
+    /// Asks `awaited` and the other nodes in each round that no other command has begun.
     fn ask_nodes<'a>(&'a self, awaited: &'a Channel) -> BoxFuture<'a, Infallible> {
         Box::pin(async move {
             loop {
                 let next = Instant::now() + ROUND;
                 if self.survey().begin_round() {
-                    let mut nodes = self.nodes().configured.clone();
+                    let mut nodes = self.nodes().all();
                     nodes.retain(|node| node.address() != awaited.address());
                     nodes.push(awaited.clone());
                     join_all(nodes.into_iter().map(|node| self.ask_node(node))).await;
@@ -182,7 +182,7 @@ mod tests {
         let (client, _ports) = client().await;
         let seconds = async || {
             let began = Instant::now();
-            client.wait_for_attempt::<()>(&client.current().1, "Test", TIMEOUT, pending()).await.unwrap_err();
+            client.wait_for_attempt::<()>(&client.current(), "Test", TIMEOUT, pending()).await.unwrap_err();
             began.elapsed().as_secs()
         };
         assert_eq!(seconds().await, 2);
@@ -197,9 +197,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_query_that_is_given_up_late_leaves_its_node() {
         let (client, _ports) = client().await;
-        for (wait, current) in [(LATE / 2, 0), (LATE * 3 / 2, 1)] {
+        for (wait, current) in [(LATE / 2, "127.0.0.1:1"), (LATE * 3 / 2, "127.0.0.1:2")] {
             timeout(wait, client.query(DescribeProgress {})).await.unwrap_err();
-            assert_eq!(client.current().0, current);
+            assert_eq!(client.current().address(), current);
         }
     }
 }

@@ -21,6 +21,7 @@ pub(super) struct Frontends {
     working: Mutex<BTreeSet<u64>>,
     ranks: Mutex<Option<u32>>,
     last_load: AtomicU64,
+    members: Mutex<Vec<String>>,
     /// By feature, once a test has asked for them.
     outcomes: Mutex<Option<BTreeMap<String, Outcomes>>>,
 }
@@ -41,6 +42,11 @@ impl FakeMetadata {
         self.inner.frontends.outcomes.lock().unwrap().replace(BTreeMap::new()).unwrap_or_default()
     }
 
+    /// Sets the addresses of the metadata nodes in the replies to reports.
+    pub fn set_members(&self, members: &[&str]) {
+        *self.inner.frontends.members.lock().unwrap() = members.iter().map(ToString::to_string).collect();
+    }
+
     pub fn last_load(&self) -> u64 {
         self.inner.frontends.last_load.load(Ordering::SeqCst)
     }
@@ -54,7 +60,8 @@ impl Inner {
             None => None,
         };
         let feature_level = self.changed_status().feature_level;
-        Ok(FrontendReported { others_work, brokers, feature_level, ..FrontendReported::default() })
+        let members = self.frontends.members.lock().unwrap().clone();
+        Ok(FrontendReported { others_work, brokers, feature_level, members, ..FrontendReported::default() })
     }
 
     /// Returns whether another frontend works.

@@ -2,7 +2,7 @@
 //! Method: two frontends; the store of one fails, or the relay between it and the metadata node is closed.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carnax_core::access::Operation;
@@ -11,7 +11,6 @@ use carnax_object_store::{Fault, FaultRates, FaultStore, MemoryStore, Verb};
 use http::StatusCode;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::watch;
 
 use super::super::client::{KafkaClient, text};
 use super::super::on_any_port;
@@ -20,40 +19,10 @@ use crate::frontend::access::{Tokens, on_cluster};
 use crate::frontend::fake_metadata::FakeMetadata;
 use crate::frontend::fetching::streams::Events;
 use crate::frontend::network;
+use crate::frontend::relay::Relay;
 use crate::frontend::support::{DEADLINE, Frontend, in_time, start_on_cluster, wait_until};
 
 const RECORDS: &str = "/v1/topics/t/partitions/0/records?offset=0";
-
-/// Forwards connections to a metadata node. While it is cut, it closes them, like a node that is starting.
-struct Relay {
-    address: String,
-    is_cut: watch::Sender<bool>,
-    has_refused: Arc<AtomicBool>,
-}
-
-impl Relay {
-    async fn start(to: &FakeMetadata) -> Self {
-        let (mut listener, address) = network::listen().await;
-        let relay = Self { address, is_cut: watch::Sender::new(false), has_refused: Arc::default() };
-        let (target, is_cut) = (to.address.clone(), relay.is_cut.subscribe());
-        let has_refused = Arc::clone(&relay.has_refused);
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                has_refused.fetch_or(*is_cut.borrow(), Ordering::SeqCst);
-                let mut node = network::connect(&target).await;
-                let mut is_cut = is_cut.clone();
-                tokio::spawn(async move {
-                    tokio::select! {
-                        biased;
-                        _ = is_cut.wait_for(|is_cut| *is_cut) => {}
-                        _ = tokio::io::copy_bidirectional(&mut client, &mut node) => {}
-                    }
-                });
-            }
-        });
-        relay
-    }
-}
 
 /// Starts a frontend with its own store.
 async fn start(metadata: &FakeMetadata, change: impl FnOnce(&mut Settings)) -> Frontend {
