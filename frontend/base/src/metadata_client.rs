@@ -20,6 +20,7 @@ pub mod feed;
 mod floor;
 mod partitions;
 mod repeated;
+mod retries;
 mod routing;
 pub mod schemas;
 pub mod topics;
@@ -30,7 +31,6 @@ use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::problem::Problem;
-use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{AnyReply, CallError, Channel, EncodedCall};
 use carnax_rpc::{Call, ClusterStatus, DescribeCluster, FrontendReported, NodeProgress, ReportFrontend};
@@ -40,16 +40,15 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 pub use self::backup::BackupState;
-pub use self::failure::{CommandError, is_at_limit, is_node_error, no_quorum};
-use self::failure::{describe_refusal, is_final, not_done_in_time};
+pub use self::failure::{CommandError, is_at_limit, is_node_error};
+use self::failure::{describe_refusal, is_final};
 pub use self::floor::floor_refusal;
 use self::repeated::RepeatedCalls;
+pub use self::retries::Retries;
 use self::routing::{Nodes, is_answer};
 use self::waiting::Survey;
 use crate::config::CallSettings;
 use crate::health::{Health, Status};
-
-const BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(500) };
 
 /// Calls metadata nodes. Shared by all parts of a frontend.
 #[derive(Debug)]
@@ -135,7 +134,7 @@ impl MetadataClient {
     /// Sends a query, with retries until the deadline, or until the frontend withdraws because no node answers.
     ///
     /// # Errors
-    /// The error of the query itself, or `no_quorum` if no node answered in time.
+    /// The error of the query itself, or that of its [retries](Retries::wait_after).
     pub async fn query<C: Call>(&self, query: C) -> Result<C::Reply, Problem> {
         Ok(self.query_encoded(&EncodedCall::new(query)).await?.into_reply_of::<C>())
     }
@@ -148,7 +147,7 @@ impl MetadataClient {
                 self.confirm_floor_for(query.name(), end).await?;
             }
 
-            let mut retries = self.retries();
+            let mut retries = self.retries(query.name());
             let mut needs_leader = false;
             loop {
                 if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
@@ -168,9 +167,7 @@ impl MetadataClient {
                 tracing::debug!(%error, call = query.name(), "metadata query failed, retrying");
                 // The leader need not be a known node, or reachable without a relay.
                 needs_leader |= error.code() == ErrorCode::NotLeader;
-                if !retries.wait_until(end).await {
-                    return Err(no_quorum(query.name(), &error));
-                }
+                retries.wait_after(error, end).await?;
             }
         })
     }
@@ -210,7 +207,7 @@ impl MetadataClient {
             let end = Instant::now() + self.settings.deadline;
             self.confirm_floor_for(command.name(), end).await?;
 
-            let mut retries = self.retries();
+            let mut retries = self.retries(command.name());
             loop {
                 let error = match self.try_at_responsive_node(command, end).await {
                     Ok(reply) => return Ok(reply),
@@ -227,9 +224,7 @@ impl MetadataClient {
                     }
                     Err(error) => error,
                 };
-                if !retries.wait_until(end).await {
-                    return Err(CommandError::NotDone(not_done_in_time(command.name(), error)));
-                }
+                retries.wait_after(error, end).await.map_err(CommandError::NotDone)?;
             }
         })
     }
@@ -281,7 +276,7 @@ impl MetadataClient {
         let end = Instant::now() + self.settings.deadline;
         self.confirm_floor_for(call, end).await?;
 
-        let mut retries = self.retries();
+        let mut retries = self.retries(call);
         // The error of the last attempt that may have taken effect.
         let mut unknown = None;
         loop {
@@ -305,11 +300,8 @@ impl MetadataClient {
                 }
                 _ => {}
             }
-            if !retries.wait_until(end).await {
-                return Err(match unknown {
-                    Some(problem) => CommandError::Unknown(problem),
-                    None => CommandError::NotDone(not_done_in_time(call, error)),
-                });
+            if let Err(problem) = retries.wait_after(error, end).await {
+                return Err(unknown.map_or(CommandError::NotDone(problem), CommandError::Unknown));
             }
         }
     }
@@ -405,8 +397,8 @@ impl MetadataClient {
         self.nodes().switch_from(node.address());
     }
 
-    fn retries(&self) -> Retries {
-        Retries::new(self.nodes().addresses.all().count())
+    fn retries(&self, call: &'static str) -> Retries {
+        Retries::new(call, self.nodes().addresses.all().count())
     }
 
     fn try_timeout(&self, end: Instant) -> Duration {
@@ -437,33 +429,5 @@ impl Drop for QueryAttempt<'_> {
         if self.waiting_since.is_some_and(|since| since.elapsed() >= waiting::LATE) {
             self.client.switch_from(self.node);
         }
-    }
-}
-
-/// The retries of a call. Delays start after each node has been tried once.
-#[derive(Debug)]
-pub struct Retries {
-    immediate_retries: usize,
-    delays: u32,
-}
-
-impl Retries {
-    pub fn new(nodes: usize) -> Self {
-        Self { immediate_retries: nodes.saturating_sub(1), delays: 0 }
-    }
-
-    /// Waits before the next attempt. Returns `false` if there is no time for another attempt before `end`.
-    pub async fn wait_until(&mut self, end: Instant) -> bool {
-        if self.immediate_retries > 0 {
-            self.immediate_retries -= 1;
-            return Instant::now() < end;
-        }
-        self.delays += 1;
-        let delay = BACKOFF.delay(self.delays);
-        if Instant::now() + delay >= end {
-            return false;
-        }
-        tokio::time::sleep(delay).await;
-        true
     }
 }

@@ -40,18 +40,13 @@ pub(super) fn is_final(problem: &Problem) -> bool {
     !is_node_error(problem.code) || problem.has_reason()
 }
 
-/// The error of a command after its last attempt. A refusal that names what it waits for, such as a transaction or the sweep of
-/// a queue, comes from the state, so the nodes work.
-pub(super) fn not_done_in_time(call: &str, error: CallError) -> Problem {
-    match error {
-        CallError::Refused(problem)
-            if problem.code == ErrorCode::TooManyRequests
-                && (problem.facts.topic.is_some() || problem.facts.expected.is_some()) =>
-        {
-            problem
-        }
-        error => no_quorum(call, &error),
+/// Whether a refusal that was worth a retry tells a client more than `no_quorum`: it has a code for its cause, or names what it
+/// waits for, such as a transaction or the sweep of a queue.
+pub(super) fn names_cause(problem: &Problem) -> bool {
+    if problem.code == ErrorCode::TooManyRequests {
+        return problem.facts.topic.is_some() || problem.facts.expected.is_some();
     }
+    is_node_error(problem.code) && !is_general(problem.code)
 }
 
 pub(super) fn describe_refusal(error: CallError) -> CallError {
@@ -68,6 +63,11 @@ pub fn is_at_limit(problem: &Problem) -> bool {
 
 /// Whether an error is caused by the state of the node, so that another node may succeed.
 pub fn is_node_error(code: ErrorCode) -> bool {
+    is_general(code) || matches!(code, ErrorCode::DiskFull | ErrorCode::ClockUncertain)
+}
+
+/// Whether a code says only that a node cannot serve the call now.
+fn is_general(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotLeader
@@ -76,12 +76,5 @@ pub fn is_node_error(code: ErrorCode) -> bool {
             | ErrorCode::Draining
             | ErrorCode::OutcomeUnknown
             | ErrorCode::TooManyRequests
-            | ErrorCode::DiskFull
-            | ErrorCode::ClockUncertain
     )
-}
-
-pub fn no_quorum(call: &str, error: &CallError) -> Problem {
-    Problem::new(ErrorCode::NoQuorum, format!("{call} failed on all metadata nodes; last error: {error}"))
-        .with(|facts| facts.retry_after_seconds = Some(1))
 }

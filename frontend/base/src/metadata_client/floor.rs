@@ -14,7 +14,7 @@ use carnax_rpc::{Call, ClusterStatus, DescribeCluster, level};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::{MetadataClient, QueryAttempt, no_quorum};
+use super::{MetadataClient, QueryAttempt};
 use crate::health::Status;
 
 /// Why a node has not confirmed the floor.
@@ -55,7 +55,7 @@ impl MetadataClient {
         end: Instant,
     ) -> BoxFuture<'_, Result<&ClusterStatus, Problem>> {
         Box::pin(async move {
-            let mut retries = self.retries();
+            let mut retries = self.retries(call);
             let mut too_low = None;
 
             loop {
@@ -63,14 +63,14 @@ impl MetadataClient {
                     return Err(problem);
                 }
 
-                let failure = match self.ask_node_for_floor(self.try_timeout(end)).await {
+                let error = match self.ask_node_for_floor(self.try_timeout(end)).await {
                     Ok(status) => return Ok(status),
                     Err(Unconfirmed::TooLow(problem)) => return Err(self.refuse_cluster(problem)),
-                    Err(Unconfirmed::MayRise(problem)) => too_low.insert(problem).clone(),
-                    Err(Unconfirmed::Unknown(error)) => no_quorum(call, &error),
+                    Err(Unconfirmed::MayRise(problem)) => too_low.insert(problem).clone().into(),
+                    Err(Unconfirmed::Unknown(error)) => error,
                 };
 
-                if !retries.wait_until(end).await {
+                if let Err(failure) = retries.wait_after(error, end).await {
                     return Err(too_low.map_or(failure, |problem| self.refuse_cluster(problem)));
                 }
             }

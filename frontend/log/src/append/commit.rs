@@ -19,7 +19,7 @@ use carnax_core::id::Incarnation;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
-use carnax_frontend_base::metadata_client::{Retries, no_quorum};
+use carnax_frontend_base::metadata_client::Retries;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::{CommitSegments, SegmentCommit, SegmentOutcome};
 use tokio::time::Instant;
@@ -87,7 +87,7 @@ impl Committer {
     ) -> CommitResult {
         let started = Instant::now();
         let end = started + self.context.settings.commit_deadline;
-        let mut retries = Retries::new(2);
+        let mut retries = Retries::new("segment commit", 2);
         let mut may_be_done = false;
         self.cache_inline_segments(incarnations, &segments);
 
@@ -117,12 +117,8 @@ impl Committer {
                 Attempt::Retry(error) => error,
             };
             tracing::debug!(%error, number = %session.next, may_be_done, "segment commit failed, retrying");
-            if !retries.wait_until(end).await {
-                let result = if may_be_done {
-                    CommitResult::Unknown
-                } else {
-                    CommitResult::NotDone(no_quorum("segment commit", &error))
-                };
+            if let Err(problem) = retries.wait_after(error, end).await {
+                let result = if may_be_done { CommitResult::Unknown } else { CommitResult::NotDone(problem) };
                 return self.finish(result);
             }
         }

@@ -4,7 +4,7 @@ use carnax_core::error_code::SideEffects;
 use carnax_core::id::{CommitNumber, Incarnation, SessionId};
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
-use carnax_frontend_base::metadata_client::{Retries, is_node_error, no_quorum};
+use carnax_frontend_base::metadata_client::{Retries, is_node_error};
 use carnax_platform::rpc::CallError;
 use carnax_rpc::{OpenSession, SessionOpened};
 use tokio::time::Instant;
@@ -56,7 +56,7 @@ impl AppendContext {
 
     /// If a response is lost, its session expires unused.
     pub(super) async fn open_session(&self, end: Instant) -> Result<SessionOpened, Problem> {
-        let mut retries = Retries::new(2);
+        let mut retries = Retries::new("opening a session", 2);
         loop {
             let timeout = end.duration_since(Instant::now()).min(self.try_timeout);
             match self.client.try_command(OpenSession { frontend: self.name.clone() }, timeout).await {
@@ -71,11 +71,7 @@ impl AppendContext {
                 {
                     return Err(problem);
                 }
-                Err(error) => {
-                    if !retries.wait_until(end).await {
-                        return Err(no_quorum("opening a session", &error));
-                    }
-                }
+                Err(error) => retries.wait_after(error, end).await?,
             }
         }
     }
