@@ -22,6 +22,7 @@ pub(crate) mod membership;
 mod mirrors;
 mod producers;
 mod queues;
+mod readiness;
 mod repeated_calls;
 mod scrape;
 mod start;

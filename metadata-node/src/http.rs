@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{RawQuery, Request, State};
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
@@ -18,7 +18,6 @@ use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_platform::browser::AllowedHosts;
 use carnax_platform::log_repeated;
 use carnax_platform::network::{Connection, Listener};
-use carnax_rpc::NodeRole;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -167,19 +166,13 @@ async fn alive(State(joined): State<Joined>) -> Response {
     }
 }
 
-/// With `?voter`, the node must also have a vote: a disruption budget must not count learners.
-async fn ready(State(joined): State<Joined>, RawQuery(query): RawQuery) -> Response {
-    let mut reasons = joined.get().map_or_else(|| vec![NOT_JOINED.to_owned()], Handle::why_not_ready);
-    if query.as_deref() == Some("voter") && !joined.get().is_some_and(votes) {
-        reasons.push("the node has no vote; `carnax cluster add` gives it one".to_owned());
-    }
+async fn ready(State(joined): State<Joined>) -> Response {
+    let reasons = match joined.get() {
+        Some(handle) => handle.why_not_ready().await,
+        None => vec![NOT_JOINED.to_owned()],
+    };
     let status = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(Ready { ready: reasons.is_empty(), reasons })).into_response()
-}
-
-fn votes(handle: &Handle) -> bool {
-    let status = handle.cluster_status();
-    status.nodes.iter().any(|node| Some(node.node) == status.answered_by && node.role == NodeRole::Voter)
 }
 
 async fn cluster(State(joined): State<Joined>) -> Response {

@@ -1,13 +1,12 @@
 //! The cluster as this node sees it, and changes of its membership.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
-use carnax_metadata_state::{FeatureLevel, answer, is_time_known};
+use carnax_metadata_state::{FeatureLevel, answer};
 use carnax_rpc::{
     AddNode, CheckpointState, ChosenName, ClusterStatus, DescribeName, DescribeProgress, MembershipChanged,
     NodeProgress, NodeRole, NodeStatus, RemoveNode, StateCheckpoint, StateChecksum, TransferLeadership,
@@ -15,7 +14,7 @@ use carnax_rpc::{
 use prometheus::IntGauge;
 
 use super::membership;
-use super::{DEADLINE, Handle, NO_TIME};
+use super::{DEADLINE, Handle};
 
 /// The time in which all frontends report to a new leader, and so learn the members.
 const FRONTENDS_FOLLOW_WITHIN: Duration = Duration::from_secs(2);
@@ -118,36 +117,6 @@ impl Handle {
                 .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
         };
         status.members.iter().map(describe).collect()
-    }
-
-    /// The reasons why this node is not ready; empty if it is.
-    pub(crate) fn why_not_ready(&self) -> Vec<String> {
-        let mut reasons = Vec::from_iter(self.raft().failure());
-        let state = answer::status(&self.raft().state().state);
-        let status = self.raft().status();
-        if let Err(no_leader) = status.live_leader {
-            reasons.push(no_leader.to_string());
-        }
-        reasons.extend(self.start_concern().map(|concern| concern.sentence(true, true)));
-        reasons.extend(self.floor_concern().map(|concern| concern.sentence(true, true)));
-        if self.is_about_to_upgrade() {
-            reasons.push("the feature level is being raised".to_owned());
-        }
-        if !state.appends_open {
-            let wanted = state.voters_wanted;
-            reasons
-                .push(format!("appends wait until {wanted} nodes vote, as configured in the bootstrap list"));
-        }
-        if !is_time_known(state.log_time) {
-            reasons.push(NO_TIME.to_owned());
-        }
-        if status.leadership.leads && self.0.admin_token_pending.load(Ordering::Relaxed) {
-            reasons.push("the configured administrator token is not created yet".to_owned());
-        }
-        reasons.extend(
-            self.disk_space().shortage().map(|shortage| format!("the disk is nearly full: {shortage}")),
-        );
-        reasons
     }
 }
 

@@ -27,6 +27,7 @@ mod lifecycle;
 mod members;
 mod offset_commits;
 mod queues;
+mod readiness;
 mod restores;
 mod server_key;
 mod standby;
