@@ -276,7 +276,8 @@ async fn finish_unless_failed(raft: &RaftNode, work: impl Future<Output = ()>) -
 /// All calls that a node answers.
 fn router(handle: &Handle, stop: &CancellationToken) -> rpc::Router {
     let raft = handle.raft().clone();
-    crate::rpc::router(handle, stop).merge(raft.router(stop)).with_relay(move |leader| raft.relay_to(leader))
+    let calls = crate::rpc::router(handle, stop).merge(raft.router(stop));
+    calls.with_name(handle.name_of(raft.id())).with_relay(move |leader| raft.relay_to(leader))
 }
 
 /// Resolves when a task finds in the bucket that this node must stop, as after a restore.

@@ -12,6 +12,7 @@
 //! header    carnax-level: the highest feature level that the caller supports
 //!           carnax-relay: the address of the server to which the receiver should pass the call on
 //!           carnax-relayed: present if a node has passed the call on
+//!           carnax-to: the name of the only server that may handle the call
 //! message   gRPC frame: compressed flag (1 byte, 0) │ length (4 bytes, big-endian) │ MessagePack with named fields
 //! error     grpc-status + grpc-status-details-bin: the Problem as MessagePack
 //! ```
@@ -38,6 +39,7 @@ pub const LEVEL: u32 = 17;
 const LEVEL_HEADER: &str = "carnax-level";
 const RELAY_HEADER: &str = "carnax-relay";
 const RELAYED_HEADER: &str = "carnax-relayed";
+const TO_HEADER: &str = "carnax-to";
 
 /// The largest HTTP/2 frame that a peer may send. Each frame takes a system call, and the default of 16 KiB would split most
 /// inline segments.

@@ -1,9 +1,14 @@
 //! The metadata cluster: status, membership, leadership and feature level.
 
-use carnax_core::id::{LogIndex, NodeId};
+use carnax_core::id::{ClusterId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterStatus, ClusterUpgraded, MembershipChanged};
+
+/// The name by which a call is addressed to one node. Its address is not enough: another node may listen there by now.
+pub fn node_name(cluster: ClusterId, node: NodeId) -> String {
+    format!("node {node} of cluster {cluster}")
+}
 
 /// Appends a log entry without commands. Each node that applies it computes a checksum of its state at that entry and
 /// reports it in its [`ClusterStatus`](crate::ClusterStatus).

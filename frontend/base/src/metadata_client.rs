@@ -18,6 +18,7 @@ mod commit;
 mod failure;
 pub mod feed;
 mod floor;
+mod one_node;
 mod partitions;
 mod repeated;
 mod retries;
@@ -35,7 +36,6 @@ use carnax_platform::network::Network;
 use carnax_platform::rpc::{AnyReply, CallError, Channel, EncodedCall};
 use carnax_rpc::{Call, ClusterStatus, DescribeCluster, FrontendReported, NodeProgress, ReportFrontend};
 use futures::future::BoxFuture;
-use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -343,35 +343,6 @@ impl MetadataClient {
         let result = result.map_err(describe_refusal);
         self.nodes().learn(current, node, result.as_ref().err());
         result
-    }
-
-    /// Sends a query to one node, without retries.
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    pub async fn query_node<C: Call>(&self, address: &str, query: C) -> Result<C::Reply, CallError> {
-        let relay = self.nodes().relay_to(address);
-        let node = relay.or_else(|| self.nodes().channel_to(address));
-        let Some(node) = node else {
-            let reason = "invalid address".to_owned();
-            return Err(CallError::NotSent { address: address.to_owned(), reason });
-        };
-        node.call(query, self.settings.try_timeout).await
-    }
-
-    /// Sends a query to all seeds and members at once, without retries. The results come in the order of their arrival, each
-    /// with the address of its node.
-    pub fn query_all<C: Call + Clone>(
-        &self,
-        query: &C,
-    ) -> impl Stream<Item = (String, Result<C::Reply, CallError>)> + Unpin + use<C> {
-        let timeout = self.settings.try_timeout;
-        let call = |node: Channel| {
-            let query = query.clone();
-            async move { (node.address().to_owned(), node.call(query, timeout).await) }
-        };
-        let nodes = self.nodes().all();
-        nodes.into_iter().map(call).collect::<FuturesUnordered<_>>()
     }
 
     fn current(&self) -> Channel {

@@ -4,14 +4,17 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId};
+use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::rpc::{Router, serve};
 use carnax_rpc::concern::{Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth};
 use carnax_rpc::{
-    CheckpointState, ClusterSettings, ClusterStatus, DescribeCluster, FindToken, NodeRole, NodeStatus,
-    StateCheckpoint, StateChecksum, TokenFound, level,
+    CheckpointState, ClusterSettings, ClusterStatus, DescribeCluster, FindToken, FrontendReported, NodeRole,
+    NodeStatus, ReportFrontend, StateCheckpoint, StateChecksum, TokenFound, level,
 };
 use http::StatusCode;
 
@@ -41,6 +44,13 @@ async fn serve_node(node: u64, statuses: Statuses) -> String {
     let tokens = |_: FindToken| async {
         Ok(TokenFound { token: None, count: 0, log_time: Timestamp::EPOCH, revision: None })
     };
+    let own = statuses.clone();
+    let report = move |_: ReportFrontend| {
+        let leader = own.0.lock().unwrap()[&node].nodes[1].address.clone();
+        let referral =
+            Problem::new(ErrorCode::NotLeader, "").with(|facts| facts.leader_address = Some(leader));
+        async move { if node == 2 { Ok(FrontendReported::default()) } else { Err(referral) } }
+    };
     let describe = move |_: DescribeCluster| {
         let status = statuses.0.lock().unwrap()[&node].clone();
         async move { Ok(status) }
@@ -53,7 +63,7 @@ async fn serve_node(node: u64, statuses: Statuses) -> String {
     };
     let (listener, address) = network::listen().await;
     let router = Router::new().unary(describe).unary(checkpoint).unary(health).unary(concerns).unary(tokens);
-    tokio::spawn(serve(listener, router, pending()));
+    tokio::spawn(serve(listener, router.unary(report), pending()));
     address
 }
 
@@ -152,6 +162,35 @@ async fn the_status_of_the_leader_counts_not_that_of_a_disconnected_node() {
         "{cluster}"
     );
     assert_eq!(frontend.get("/healthz").await.status, StatusCode::OK, "the process itself is healthy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_of_another_node_at_its_address_does_not_count_for_a_node() {
+    let (statuses, frontend) = start().await;
+    statuses.change(2, |status| status.answered_by = Some(NodeId(4)));
+    let cluster = frontend.get("/v1/cluster").await.json();
+    assert_eq!(cluster["metadata"]["answered_by"], 1, "{cluster}");
+    assert!(cluster["reasons"][0].as_str().unwrap().contains("the call reached node 4"), "{cluster}");
+
+    (1..=3).for_each(|node| statuses.change(node, |status| status.leader = None));
+    let reasons = frontend.get("/v1/cluster").await.json()["reasons"].to_string();
+    assert_eq!(reasons.matches("runs without a leader").count(), 2, "{reasons}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_leader_is_not_described_by_the_node_that_relayed_to_it() {
+    let (statuses, frontend) = start().await;
+    let dead = start_closing_server().await;
+    for node in 1..=3 {
+        statuses.change(node, |status| (status.leader, status.nodes[1].address) = (None, dead.clone()));
+    }
+
+    // The reports of the frontend go to the dead node, and then through the nodes that still refer to it.
+    for _ in 0..20 {
+        tokio::time::sleep(Duration::from_millis(130)).await;
+        let reasons = frontend.get("/v1/cluster").await.json()["reasons"].to_string();
+        assert!(reasons.contains(&format!("metadata node 2 at {dead} does not answer")), "{reasons}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::LogIndex;
+use carnax_core::id::{LogIndex, NodeId};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{FeatureLevel, answer};
 use carnax_rpc::{
     AddNode, CheckpointState, ChosenName, ClusterStatus, DescribeName, DescribeProgress, MembershipChanged,
     NodeProgress, NodeRole, NodeStatus, RemoveNode, StateCheckpoint, StateChecksum, TransferLeadership,
+    node_name,
 };
 use prometheus::IntGauge;
 
@@ -52,6 +53,11 @@ impl Handle {
         self.counted(self.check_disk())?;
         let applied = self.counted(self.raft().checkpoint(DEADLINE).await)?;
         Ok(StateCheckpoint { applied })
+    }
+
+    /// The name to which a call must be addressed if its reply is taken as that of `node`.
+    pub(crate) fn name_of(&self, node: NodeId) -> String {
+        node_name(self.cluster(), node)
     }
 
     /// The status of the cluster from local data, without a quorum.

@@ -96,6 +96,7 @@ impl Upgrade {
                 || Channel::new(Arc::clone(&self.network), &address, &ChannelSettings::default()).ok();
             let Some(channel) = before.remove(&address).or_else(connect) else { continue };
             self.channels.insert(address, channel.clone());
+            let channel = channel.addressed_to(&self.handle.name_of(node));
             calls.push(async move { Some((node, channel.call(request, CALL_TIMEOUT).await.ok()?)) });
         }
         join_all(calls).await.into_iter().flatten().collect()

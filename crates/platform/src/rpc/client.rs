@@ -24,7 +24,8 @@ use tower::ServiceExt as _;
 use super::codec::{Frames, decode_all, encode};
 use super::encoded::{AnyReply, EncodedCall};
 use super::{
-    BidirectionalCall, FRAME_BYTES_MAX, LEVEL, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status,
+    BidirectionalCall, FRAME_BYTES_MAX, LEVEL, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, TO_HEADER, path,
+    status,
 };
 use crate::network::Network;
 use crate::requests::RequestIds;
@@ -91,6 +92,7 @@ pub struct Channel {
     address: Arc<str>,
     inner: tonic::transport::Channel,
     relay_target: Option<HeaderValue>,
+    addressee: Option<HeaderValue>,
 }
 
 impl fmt::Debug for Channel {
@@ -135,6 +137,7 @@ impl Channel {
             address: shared,
             inner: endpoint.connect_with_connector_lazy(connector),
             relay_target: None,
+            addressee: None,
         })
     }
 
@@ -148,6 +151,13 @@ impl Channel {
     #[must_use]
     pub fn relaying_to(&self, target: &str) -> Self {
         Self { relay_target: target.parse().ok(), ..self.clone() }
+    }
+
+    /// The same connection, with calls that servers with another [name](super::Router::with_name) refuse, also as a relay that
+    /// would handle them itself.
+    #[must_use]
+    pub fn addressed_to(&self, name: &str) -> Self {
+        Self { addressee: name.parse().ok(), ..self.clone() }
     }
 
     /// The address that was given to [`relaying_to`](Self::relaying_to).
@@ -284,6 +294,9 @@ impl Channel {
         headers.insert(LEVEL_HEADER, LEVEL.into());
         if let Some(target) = &self.relay_target {
             headers.insert(RELAY_HEADER, target.clone());
+        }
+        if let Some(name) = &self.addressee {
+            headers.insert(TO_HEADER, name.clone());
         }
         if let Some(requests) = RequestIds::current() {
             requests.add_to_headers(headers);

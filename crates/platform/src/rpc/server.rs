@@ -25,7 +25,8 @@ use tracing::Instrument;
 use super::codec::{Encoded, Frames, decode, decode_all, encode};
 use super::connections::{Connections, Origin};
 use super::{
-    BidirectionalCall, Channel, FRAME_BYTES_MAX, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status,
+    BidirectionalCall, Channel, FRAME_BYTES_MAX, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, TO_HEADER, path,
+    status,
 };
 use crate::network::{Listener, Peer};
 use crate::requests::RequestIds;
@@ -41,6 +42,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 pub type RequestStream<T> = BoxStream<'static, Result<T, Problem>>;
 
 type Handler = Arc<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
+
+type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
 /// Decodes a request and starts its handler.
 type UnaryHandler =
@@ -68,6 +71,7 @@ pub struct Router {
     handlers: BTreeMap<String, (Callers, Handler)>,
     gate: Option<Gate>,
     relay: Option<Relay>,
+    name: Option<String>,
 }
 
 impl fmt::Debug for Router {
@@ -158,7 +162,13 @@ impl Router {
         Self { relay: Some(Arc::new(relay)), ..self }
     }
 
-    /// Adds the handlers of another router, but not its gate or relay.
+    /// Refuses calls that are [addressed to](Channel::addressed_to) another name with `node_not_found`, unless it relays them.
+    #[must_use]
+    pub fn with_name(self, name: String) -> Self {
+        Self { name: Some(name), ..self }
+    }
+
+    /// Adds the handlers of another router, but nothing else.
     ///
     /// # Panics
     /// If both have a handler for the same call.
@@ -196,6 +206,30 @@ impl Router {
             level,
             address: (!is_relayed).then_some(address),
         })
+    }
+
+    fn check_addressee(&self, request: &http::Request<Body>) -> Result<(), Problem> {
+        match (&self.name, request.headers().get(TO_HEADER)) {
+            (Some(own), Some(addressee)) if addressee != own.as_str() => {
+                Err(Problem::new(ErrorCode::NodeNotFound, format!("the call reached {own}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Starts the response to a call.
+    fn route(&self, request: http::Request<Body>) -> Result<Responding, Problem> {
+        let Some((callers, handler)) = self.handlers.get(request.uri().path()) else {
+            let unknown = Status::unimplemented(format!("no call at {}", request.uri().path()));
+            return Ok(respond(unknown));
+        };
+        self.admit(*callers, &request)?;
+        if let Some(target) = self.relay_for(&request) {
+            return Ok(Box::pin(target.relay(request).map(Ok)));
+        }
+
+        self.check_addressee(&request)?;
+        Ok(Box::pin(handle_call(handler, request).map(Ok)))
     }
 
     fn relay_for(&self, request: &http::Request<Body>) -> Option<Channel> {
@@ -307,27 +341,19 @@ impl tonic::server::NamedService for Service {
 impl tower::Service<http::Request<Body>> for Service {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Future = Responding;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self.0.handlers.get(request.uri().path()) {
-            Some((callers, handler)) => match self.0.admit(*callers, &request) {
-                Ok(()) => match self.0.relay_for(&request) {
-                    Some(target) => Box::pin(target.relay(request).map(Ok)),
-                    None => Box::pin(handle_call(handler, request).map(Ok)),
-                },
-                Err(problem) => Box::pin(std::future::ready(Ok(status::from_problem(&problem).into_http()))),
-            },
-            None => {
-                let unknown = Status::unimplemented(format!("no call at {}", request.uri().path()));
-                Box::pin(std::future::ready(Ok(unknown.into_http())))
-            }
-        }
+        self.0.route(request).unwrap_or_else(|problem| respond(status::from_problem(&problem)))
     }
+}
+
+fn respond(status: Status) -> Responding {
+    Box::pin(std::future::ready(Ok(status.into_http())))
 }
 
 /// Handles a call with the request ids and the trace from its headers.

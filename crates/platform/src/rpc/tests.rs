@@ -185,8 +185,10 @@ async fn a_relay_passes_on_all_kinds_of_calls_but_only_to_its_own_target() {
         tokio::spawn(serve(listener, router, std::future::pending()));
         Channel::new(Arc::new(TcpNetwork), &address, &ChannelSettings::default()).unwrap()
     };
-    let target = start(router().with_relay(|_| unreachable!("a call is relayed only once"))).await;
+    let target = router().with_name("first".to_owned());
+    let target = start(target.with_relay(|_| unreachable!("a call is relayed only once"))).await;
     let own = Router::new()
+        .with_name("second".to_owned())
         .unary(|_: Double| async { Ok(0) })
         .server_stream(|_: CountTo| async { Ok(futures::stream::empty().boxed()) })
         .bidirectional::<Echo, _, _>(|_| async { Ok(futures::stream::empty().boxed()) });
@@ -194,7 +196,11 @@ async fn a_relay_passes_on_all_kinds_of_calls_but_only_to_its_own_target() {
 
     assert_eq!(relay.call(Double(4), DEADLINE).await.unwrap(), 0);
     assert_eq!(relay.relaying_to("other").call(Double(4), DEADLINE).await.unwrap(), 0);
-    let relay = relay.relaying_to("leader");
+    assert_eq!(relay.addressed_to("second").call(Double(4), DEADLINE).await.unwrap(), 0);
+    let unrelayed = relay.relaying_to("other").addressed_to("first").call(Double(4), DEADLINE).await;
+    assert_eq!(unrelayed.unwrap_err().code(), ErrorCode::NodeNotFound);
+
+    let relay = relay.relaying_to("leader").addressed_to("first");
     assert_eq!(relay.call(Double(4), DEADLINE).await.unwrap(), 8);
     assert_eq!(relay.call(Double(11), DEADLINE).await.unwrap_err().code(), ErrorCode::TooLarge);
     let counted = relay.stream(CountTo(2), DEADLINE).await.unwrap();

@@ -117,6 +117,10 @@ impl MetadataClient {
             Err(CallError::Refused(_)) => NodeProgress { leads: false, is_slow: false },
             Err(CallError::NotSent { .. } | CallError::NoAnswer { .. }) => return,
         };
+        // A relay that has lost the leader answers by itself.
+        if node.relay_target().is_some() && !progress.leads && !progress.is_slow {
+            return;
+        }
         let (mut survey, now) = (self.survey(), Instant::now());
         survey.answers.insert(node.address().to_owned(), (now, progress.leads));
         if progress.is_slow {

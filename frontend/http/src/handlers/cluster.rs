@@ -31,7 +31,7 @@ use carnax_rpc::concern::{DescribeNodeHealth, Kind};
 use carnax_rpc::{
     AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
     DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
-    MaintenanceDescription, MembershipChanged, RemoveNode, SettingsDescription, StateComparison,
+    MaintenanceDescription, MembershipChanged, NodeStatus, RemoveNode, SettingsDescription, StateComparison,
     TransferLeadership, UpgradeCluster,
 };
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -153,7 +153,7 @@ pub(crate) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem
     let Some(leader) = leader.filter(|leader| metadata.answered_by != Some(leader.node)) else {
         return Ok(ClusterView { metadata, findings: Vec::new() });
     };
-    match client.query_node(&leader.address, DescribeCluster {}).await {
+    match client.status_of(&metadata, leader).await {
         Ok(metadata) => Ok(ClusterView { metadata, findings: Vec::new() }),
         Err(error) => {
             let finding = format!(
@@ -207,24 +207,25 @@ async fn query_other_nodes(
         let answer = if first.answered_by == Some(node.node) {
             Ok(first.clone())
         } else {
-            client.query_node(&node.address, DescribeCluster {}).await
+            client.status_of(first, node).await
         };
         let is_leaderless = answer.as_ref().is_ok_and(|status| status.leader.is_none());
-        let waits =
-            if is_leaderless { Box::pin(waits_of(client, &node.address)).await } else { String::new() };
+        let waits = if is_leaderless { Box::pin(waits_of(client, first, node)).await } else { String::new() };
         (node, answer, waits)
     });
     let mut answers = queries.collect::<FuturesUnordered<_>>();
     let mut findings = BTreeMap::new();
     while let Some((node, answer, waits)) = answers.next().await {
         let finding = match answer {
-            Ok(status) if status.cluster != first.cluster => "belongs to another cluster".to_owned(),
             Ok(status) if status.leader.is_some() => return Ok(status),
             Ok(status) => {
                 format!("runs without a leader (term {}, applied {}){waits}", status.term, status.applied)
             }
             Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => {
                 format!("does not answer: {reason}")
+            }
+            Err(CallError::Refused(problem)) if problem.code == ErrorCode::NodeNotFound => {
+                format!("does not answer: {}", problem.detail)
             }
             Err(CallError::Refused(problem)) => format!("refuses: {problem}"),
         };
@@ -234,8 +235,8 @@ async fn query_other_nodes(
 }
 
 /// What a node without a leader waits for, as the end of a sentence. Causes are for administrators, who find them in its log.
-async fn waits_of(client: &MetadataClient, address: &str) -> String {
-    let Ok(health) = client.query_node(address, DescribeNodeHealth::default()).await else {
+async fn waits_of(client: &MetadataClient, known: &ClusterStatus, node: &NodeStatus) -> String {
+    let Ok(health) = client.query_node(known, node, DescribeNodeHealth::default()).await else {
         return String::new();
     };
     health.concerns.iter().flat_map(|concern| [": ".to_owned(), concern.sentence(false, false)]).collect()

@@ -14,7 +14,7 @@ use carnax_platform::rpc::CallError;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::concern::{Concern, ConcernList, Kind, ListConcerns, Subject};
 use carnax_rpc::standby::StandbyReport;
-use carnax_rpc::{ClusterSettings, ClusterStatus, DescribeCluster, NodeStatus, StateComparison};
+use carnax_rpc::{ClusterSettings, ClusterStatus, NodeStatus, StateComparison};
 use futures::future::join_all;
 use serde::Serialize;
 
@@ -135,7 +135,7 @@ pub(super) async fn concerns(
 /// The nodes that work, but cannot be reached from this frontend.
 pub(super) async fn unreached_nodes(client: &MetadataClient, status: &ClusterStatus) -> Vec<ClusterConcern> {
     let mut checks = Vec::new();
-    for NodeStatus { node, address, last_heard_millis, .. } in &status.nodes {
+    for member @ NodeStatus { node, address, last_heard_millis, .. } in &status.nodes {
         checks.push(async move {
             let cause = if status.leader == Some(*node) {
                 client
@@ -143,12 +143,12 @@ pub(super) async fn unreached_nodes(client: &MetadataClient, status: &ClusterSta
                     .then(|| "it leads, so another node relays the commands".to_owned())?
             } else {
                 last_heard_millis.filter(|ago| *ago <= HEARD_MILLIS_MAX)?;
-                let answer = client.query_node(address, DescribeCluster {}).await;
-                let Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) = answer
-                else {
-                    return None;
-                };
-                reason
+                match client.status_of(status, member).await.err()? {
+                    CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. } => reason,
+                    CallError::Refused(problem) => {
+                        (problem.code == ErrorCode::NodeNotFound).then_some(problem.detail)?
+                    }
+                }
             };
             let detail = format!(
                 "this frontend cannot reach metadata node {node} at {address} ({cause}); check the firewalls \

@@ -57,7 +57,7 @@ pub(super) async fn shown_to(caller: &Caller, services: &Services, status: &Clus
 /// Asks the node that sent the status, so that a cluster without a leader keeps its name.
 async fn chosen(client: &MetadataClient, status: &ClusterStatus) -> Option<String> {
     let node = status.nodes.iter().find(|node| status.answered_by == Some(node.node))?;
-    let answer = tokio::time::timeout(TIMEOUT, client.query_node(&node.address, DescribeName {})).await;
+    let answer = tokio::time::timeout(TIMEOUT, client.query_node(status, node, DescribeName {})).await;
     answer.ok()?.ok()?.name
 }
 

@@ -6,8 +6,7 @@ use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::{
-    CheckpointState, ClusterStatus, DescribeCluster, NodeChecksum, NodeStatus, StateCheckpoint,
-    StateChecksum, StateComparison,
+    CheckpointState, ClusterStatus, NodeChecksum, NodeStatus, StateCheckpoint, StateChecksum, StateComparison,
 };
 use futures::future::join_all;
 use tokio::time::Instant;
@@ -28,7 +27,7 @@ pub(super) async fn compare(
     let deadline = Instant::now() + TIMEOUT;
     let checksums = status.nodes.iter().map(async |node| NodeChecksum {
         node: node.node,
-        state: checksum(client, node, applied, deadline).await,
+        state: checksum(client, status, node, applied, deadline).await,
     });
     Ok(StateComparison::new(applied, join_all(checksums).await))
 }
@@ -36,16 +35,15 @@ pub(super) async fn compare(
 /// Polls one node until its checksum is available. Returns `None` at once if the node fails.
 async fn checksum(
     client: &MetadataClient,
+    known: &ClusterStatus,
     node: &NodeStatus,
     applied: LogIndex,
     deadline: Instant,
 ) -> Option<StateChecksum> {
     let began = Instant::now();
     loop {
-        let status = client.query_node(&node.address, DescribeCluster {}).await.ok()?;
-        // Another node may have the same address by now.
-        let checksums = status.checksums.filter(|_| status.answered_by == Some(node.node))?;
-        if let Some(state) = checksums.into_iter().find(|state| state.applied == applied) {
+        let status = client.status_of(known, node).await.ok()?;
+        if let Some(state) = status.checksums?.into_iter().find(|state| state.applied == applied) {
             return Some(state);
         }
         let is_cut_off =
