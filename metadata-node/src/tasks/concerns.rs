@@ -78,7 +78,7 @@ impl Checks {
         let before = handle.agreed_time();
         let own_wall = handle.stamper().own_clocks().wall;
         let probes_store = self.take_probe(handle.archived());
-        let followers = self.ask_followers(&status, network, probes_store).await;
+        let followers = self.ask_followers(handle, &status, network, probes_store).await;
         let after = handle.agreed_time();
         let wrong_clocks = status.nodes.iter().filter_map(|NodeStatus { node, address, .. }| {
             let wall = if status.answered_by == Some(*node) { own_wall } else { followers.get(node)?.wall? };
@@ -110,6 +110,7 @@ impl Checks {
     /// Omits the nodes that do not answer, which Raft notices too.
     async fn ask_followers(
         &mut self,
+        handle: &Handle,
         status: &ClusterStatus,
         network: &Arc<dyn Network>,
         probes_store: bool,
@@ -123,6 +124,7 @@ impl Checks {
             let Some(channel) = before.remove(&node.address).or_else(connect) else { continue };
             self.channels.insert(node.address.clone(), channel.clone());
             let id = node.node;
+            let channel = channel.addressed_to(&handle.name_of(id));
             calls.push(async move {
                 Some((id, channel.call(DescribeNodeHealth { probes_store }, timeout).await.ok()?))
             });

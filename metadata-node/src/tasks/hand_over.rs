@@ -110,6 +110,8 @@ async fn is_fitter(handle: &Handle, network: &Arc<dyn Network>, member: &Member,
         return false;
     };
 
+    let channel = channel.addressed_to(&handle.name_of(member.node));
+
     for probes_store in [false, true] {
         let asked = handle.agreed_time();
         let Ok(health) = channel.call(DescribeNodeHealth { probes_store }, QUERY_TIMEOUT).await else {
