@@ -85,11 +85,7 @@ fn is_closed_output(error: &anyhow::Error) -> bool {
 }
 
 /// Advice for errors that come without it, such as those of the TLS library, which does not know the options of this program.
-const HINTS: [(&str, &str); 4] = [
-    (
-        "metadata cluster has no leader",
-        "start the missing metadata nodes; only if most of their disks are lost, restore the backup",
-    ),
+const HINTS: [(&str, &str); 3] = [
     ("UnknownIssuer", SET_CA),
     ("the operating system has no usable certificates", SET_CA),
     (

@@ -41,7 +41,7 @@ const PROBE: &str = "carnax doctor was here";
 const READ_ONLY: &str = "requires writes, and --read-only is set";
 const START_FRONTEND: &str =
     "start a frontend at this address, correct --endpoint, or check the log of the frontend";
-const START_NODES: &str = "start the missing metadata nodes; a majority of the voters must run and reach each other, \
+const REGAIN_QUORUM: &str = "follow the remedy in the error; a majority of the voters must run and reach each other, \
     and the frontends must reach them";
 const THROTTLED: &str = "requests are throttled; a gateway or Lambda does that before a frontend can log them. On Lambda, \
     look at the metric Throttles, and raise the concurrency limit of the function or account, or stop waiting readers";
@@ -119,7 +119,7 @@ impl Doctor {
         let details = global.admin_for_diagnosis()?.cluster_details().await;
         let cluster = details.clone().map(|details| details.cluster);
         let quorum = cluster.as_ref().map_err(|error| error.clone().into()).and_then(check_quorum);
-        let missing = if has_running_frontend { START_NODES } else { START_FRONTEND };
+        let missing = if has_running_frontend { REGAIN_QUORUM } else { START_FRONTEND };
         let quorum_advice = cluster.as_ref().err().and_then(advice_for).unwrap_or(missing);
         findings.add("metadata quorum", quorum, quorum_advice)?;
         let with_leader = cluster.iter().filter(|cluster| cluster.metadata.leader.is_some());
@@ -210,7 +210,7 @@ impl Doctor {
 fn advice_for(error: &RequestError) -> Option<&'static str> {
     error.problem()?;
     Some(if error.is(ErrorCode::NoQuorum) {
-        START_NODES
+        REGAIN_QUORUM
     } else if error.is(ErrorCode::ObjectStoreUnavailable) {
         "check the URL, network, credentials and permissions with which this frontend reaches the object store"
     } else if is_throttled(error) {

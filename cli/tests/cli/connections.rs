@@ -63,8 +63,7 @@ fn without_a_quorum_the_cluster_status_is_the_reason() {
             let head: Vec<String> =
                 request.lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
             let is_status = head[0].contains("/v1/cluster");
-            let detail =
-                if is_status { "access token lookup timed out" } else { "metadata cluster has no leader" };
+            let detail = if is_status { "access token lookup timed out" } else { "no metadata leader" };
             let body = json!({
                 "type": "about:blank", "title": "no quorum", "status": 503, "code": "no_quorum",
                 "retryable": true, "side_effects": "none", "detail": detail,
@@ -77,7 +76,7 @@ fn without_a_quorum_the_cluster_status_is_the_reason() {
     });
     let output = carnax(&["--endpoint", &endpoint, "--timeout", "0.4", "cluster", "status"]);
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("no_quorum: metadata cluster has no leader"), "{stderr}");
-    assert!(stderr.contains("start the missing metadata nodes"), "{stderr}");
+    assert!(stderr.contains("no_quorum: no metadata leader"), "{stderr}");
+    assert!(!stderr.contains("start the missing"), "only the frontend knows the remedy: {stderr}");
     assert_eq!(output.status.code(), Some(3));
 }

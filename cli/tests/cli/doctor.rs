@@ -92,7 +92,7 @@ fn an_append_that_keeps_failing_is_retried_only_until_the_timeout() {
 #[test]
 fn the_advice_for_a_running_frontend_names_what_it_lacks() {
     for (code, check, advice) in [
-        ("no_quorum", "endpoint", "start the missing metadata nodes"),
+        ("no_quorum", "endpoint", "a majority of the voters must run"),
         ("object_store_unavailable", "endpoint", "reaches the object store"),
         ("too_many_requests", "endpoint", "the metric Throttles"),
         ("no_quorum", "metadata quorum", "CARNAX_TOKEN"),

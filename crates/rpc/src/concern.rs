@@ -119,21 +119,22 @@ impl Concern {
     pub fn of_status(status: &ClusterStatus, overdue: Duration) -> Vec<Self> {
         let mut concerns = Vec::new();
         let mut add = |kind, problem, remedy| concerns.push(Self::new(kind, problem, remedy));
-        let start_nodes = "start the missing metadata nodes";
+        let ask_nodes = "see /readyz of each metadata node";
         if status.cluster.is_none() {
-            add(Kind::NoLeader, "metadata cluster not bootstrapped yet".to_owned(), start_nodes);
+            add(Kind::NoLeader, "metadata cluster not bootstrapped yet".to_owned(), ask_nodes);
         } else if status.leader.is_none() {
-            add(
-                Kind::NoLeader,
-                "no metadata leader: most voters are down or unreachable".to_owned(),
-                "start the missing metadata nodes; only if most of their disks are lost, restore the backup",
-            );
+            add(Kind::NoLeader, "no metadata leader".to_owned(), ask_nodes);
         }
         let voters = status.nodes.iter().filter(|node| node.role == NodeRole::Voter).count() as u64;
         let wanted = u64::from(status.voters_wanted);
         if voters < wanted {
             let problem = format!("too few voting metadata nodes: {voters}, the bootstrap list has {wanted}");
-            add(Kind::Voters, problem, start_nodes);
+            let remedy = if (status.nodes.len() as u64) < wanted {
+                "start the missing metadata nodes; if they run, their /readyz says why they have not joined"
+            } else {
+                "wait until the learners have caught up; if this lasts, see their /readyz"
+            };
+            add(Kind::Voters, problem, remedy);
         }
         for NodeStatus { node, address, last_heard_millis, .. } in &status.nodes {
             let silence = Duration::from_millis(last_heard_millis.unwrap_or_default());

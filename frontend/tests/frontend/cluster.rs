@@ -139,7 +139,11 @@ async fn the_status_of_the_leader_counts_not_that_of_a_disconnected_node() {
     statuses.change(3, |status| status.leader = None);
     let cluster = frontend.get("/v1/cluster").await.json();
     assert!(!cluster["healthy"].as_bool().unwrap(), "{cluster}");
-    assert!(cluster["reasons"][0].as_str().unwrap().starts_with("no metadata leader"), "{cluster}");
+    assert!(
+        cluster["reasons"][0].as_str().unwrap().starts_with("no metadata leader: 3 of 3 voters run"),
+        "{cluster}"
+    );
+    assert!(!cluster.to_string().contains("start the missing"), "{cluster}");
     frontend.get("/readyz").await.problem("no_quorum");
 
     // Without any leader, the reasons say what each node reports.

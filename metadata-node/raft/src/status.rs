@@ -50,7 +50,7 @@ pub struct Member {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoLeader {
     /// Raft has no leader.
-    #[error("no node leads: most voters are down or unreachable")]
+    #[error("no node leads: most voters are down, unreachable or not voting yet")]
     Unknown,
     /// The leader is down or has no quorum, or this node is not in its membership.
     #[error(

@@ -5,6 +5,7 @@ pub(crate) mod health;
 pub(crate) mod name;
 mod removal;
 mod states;
+pub(crate) mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,20 +26,18 @@ use carnax_frontend_base::audit::Change;
 use carnax_frontend_base::health::Status;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_services::Services;
-use carnax_platform::rpc::CallError;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::concern::{DescribeNodeHealth, Kind};
+use carnax_rpc::concern::Kind;
 use carnax_rpc::{
-    AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
-    DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
-    MaintenanceDescription, MembershipChanged, NodeStatus, RemoveNode, SettingsDescription, StateComparison,
-    TransferLeadership, UpgradeCluster,
+    AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeMaintenance,
+    DescribeSettings, ExchangeNotices, FrontendList, ListFrontends, MaintenanceDescription,
+    MembershipChanged, RemoveNode, SettingsDescription, StateComparison, TransferLeadership, UpgradeCluster,
 };
-use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
 use self::health::{ClusterConcern, ClusterResponse};
+use self::view::{ClusterView, SLOW_STATUS, view};
 use super::transactions;
 use crate::Api;
 use crate::body::read_document;
@@ -46,9 +45,6 @@ use crate::plan::{Mode, Outcome};
 use crate::problem::Failure;
 use crate::{parameters, units};
 
-/// Time after which all nodes are asked for the status. Waiting for paused nodes in turn would take longer than
-/// `carnax cluster status` and load balancers wait.
-const SLOW_STATUS: Duration = Duration::from_millis(500);
 /// The time for checking the objects that were missing at a restore.
 const MISSING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -99,12 +95,17 @@ pub(crate) async fn describe(
     }
     let (mut concerns, standby) =
         Box::pin(health::concerns(&services.client, &caller, &metadata, reaches_leader)).await;
+    if !findings.is_empty() {
+        // They say more than the status of one node, and the cause must come first.
+        let kind = Kind::NoLeader.as_str();
+        concerns.retain(|concern| concern.kind != kind);
+        concerns.splice(..0, findings.into_iter().map(|detail| ClusterConcern::own(kind, detail)));
+    }
     let store_lost = services.health.get(Status::store_lost);
     if reaches_leader && store_lost.is_none() {
         let missing = Box::pin(missing_object(&api, &metadata)).await;
         concerns.extend(missing.map(|detail| ClusterConcern::own("missing_objects", detail)));
     }
-    concerns.extend(findings.into_iter().map(|detail| ClusterConcern::own(Kind::NoLeader.as_str(), detail)));
     concerns.extend(unreached);
     let store_lost = store_lost.map(|problem| format!("from this frontend, {}", problem.detail));
     concerns.extend(store_lost.map(|detail| ClusterConcern::own(Kind::ObjectStore.as_str(), detail)));
@@ -131,40 +132,6 @@ async fn frontend_notices(client: &MetadataClient) -> Option<Vec<String>> {
     Some(tokio::time::timeout(SLOW_STATUS, asking).await.ok()?.ok()?.notices)
 }
 
-/// The cluster status of the leader if it is reachable, otherwise of another metadata node.
-pub(crate) struct ClusterView {
-    pub(crate) metadata: ClusterStatus,
-    /// Why the status is not that of the leader: what each node says, or that only this frontend cannot reach it.
-    pub(crate) findings: Vec<String>,
-}
-
-/// Queries the leader, because only the leader knows which nodes are unreachable and whether it has a quorum.
-///
-/// Without a leader, returns the status of the node that answered first.
-pub(crate) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem> {
-    let mut metadata = query_any_node(client).await?;
-    if metadata.leader.is_none() {
-        match query_other_nodes(client, &metadata).await {
-            Ok(with_leader) => metadata = with_leader,
-            Err(findings) => return Ok(ClusterView { metadata, findings }),
-        }
-    }
-    let leader = metadata.nodes.iter().find(|node| metadata.leader == Some(node.node));
-    let Some(leader) = leader.filter(|leader| metadata.answered_by != Some(leader.node)) else {
-        return Ok(ClusterView { metadata, findings: Vec::new() });
-    };
-    match client.status_of(&metadata, leader).await {
-        Ok(metadata) => Ok(ClusterView { metadata, findings: Vec::new() }),
-        Err(error) => {
-            let finding = format!(
-                "leader unreachable from this frontend: metadata node {} at {}: {error}",
-                leader.node, leader.address
-            );
-            Ok(ClusterView { metadata, findings: vec![finding] })
-        }
-    }
-}
-
 async fn missing_object(Api { services, missing, .. }: &Api, metadata: &ClusterStatus) -> Option<String> {
     let store = &services.accept.context.object_store;
     let check = missing.concern(&services.client, store, metadata.incarnation?);
@@ -174,72 +141,6 @@ async fn missing_object(Api { services, missing, .. }: &Api, metadata: &ClusterS
         Err(_) => "not finished yet, ask again".to_owned(),
     };
     Some(format!("failed to check for objects that were missing at the restore: {failure}"))
-}
-
-/// Returns the status of the current node or, if it is slow, of the first one that answers.
-async fn query_any_node(client: &MetadataClient) -> Result<ClusterStatus, Problem> {
-    let first_answer = async {
-        tokio::time::sleep(SLOW_STATUS).await;
-        let mut answers = client.query_all(&DescribeCluster {});
-        while let Some((_, answer)) = answers.next().await {
-            if answer.is_ok() {
-                return answer.ok();
-            }
-        }
-        None
-    };
-    tokio::select! {
-        biased;
-        status = client.query(DescribeCluster {}) => status,
-        Some(status) = first_answer => Ok(status),
-    }
-}
-
-/// Returns the status of the first other node that has a leader: the first node may be partitioned or removed.
-///
-/// # Errors
-/// No node has a leader. The error has a line for each node, in order of their ids.
-async fn query_other_nodes(
-    client: &MetadataClient,
-    first: &ClusterStatus,
-) -> Result<ClusterStatus, Vec<String>> {
-    let queries = first.nodes.iter().map(|node| async move {
-        let answer = if first.answered_by == Some(node.node) {
-            Ok(first.clone())
-        } else {
-            client.status_of(first, node).await
-        };
-        let is_leaderless = answer.as_ref().is_ok_and(|status| status.leader.is_none());
-        let waits = if is_leaderless { Box::pin(waits_of(client, first, node)).await } else { String::new() };
-        (node, answer, waits)
-    });
-    let mut answers = queries.collect::<FuturesUnordered<_>>();
-    let mut findings = BTreeMap::new();
-    while let Some((node, answer, waits)) = answers.next().await {
-        let finding = match answer {
-            Ok(status) if status.leader.is_some() => return Ok(status),
-            Ok(status) => {
-                format!("runs without a leader (term {}, applied {}){waits}", status.term, status.applied)
-            }
-            Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => {
-                format!("does not answer: {reason}")
-            }
-            Err(CallError::Refused(problem)) if problem.code == ErrorCode::NodeNotFound => {
-                format!("does not answer: {}", problem.detail)
-            }
-            Err(CallError::Refused(problem)) => format!("refuses: {problem}"),
-        };
-        findings.insert(node.node, format!("metadata node {} at {} {finding}", node.node, node.address));
-    }
-    Err(findings.into_values().collect())
-}
-
-/// What a node without a leader waits for, as the end of a sentence. Causes are for administrators, who find them in its log.
-async fn waits_of(client: &MetadataClient, known: &ClusterStatus, node: &NodeStatus) -> String {
-    let Ok(health) = client.query_node(known, node, DescribeNodeHealth::default()).await else {
-        return String::new();
-    };
-    health.concerns.iter().flat_map(|concern| [": ".to_owned(), concern.sentence(false, false)]).collect()
 }
 
 /// Promotes a metadata node from learner to voter.

@@ -47,14 +47,13 @@ pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<J
     if let Some(problem) = services.health.get(Status::unready) {
         return Err(Failure(problem));
     }
-    let view = cluster::view(&services.client).await?;
+    let view = cluster::view::view(&services.client).await?;
     if view.metadata.cluster.is_none() {
         let detail = "metadata cluster not initialized";
         return Err(Failure(Problem::new(ErrorCode::Unavailable, detail)));
     }
     if view.metadata.leader.is_none() {
-        let detail = ["metadata cluster has no leader".to_owned()].into_iter().chain(view.findings);
-        return Err(Failure(Problem::new(ErrorCode::NoQuorum, detail.collect::<Vec<_>>().join("; "))));
+        return Err(Failure(Problem::new(ErrorCode::NoQuorum, view.findings.join("; "))));
     }
     // The first node leads before it has applied its first entry. A node without levels reports no maximum either.
     if view.metadata.feature_level.is_none() && view.metadata.feature_level_max.is_some() {

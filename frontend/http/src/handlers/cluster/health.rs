@@ -81,7 +81,7 @@ impl StandbyAge {
 #[derive(Debug, Serialize, utoipa::ToSchema)]
 pub(crate) struct ClusterConcern {
     /// A stable name, such as `table` or `key_erasure`. Later versions may add kinds.
-    kind: String,
+    pub(super) kind: String,
     /// What is wrong, for how long, and what to do; for people.
     pub(super) detail: String,
 }

@@ -44,7 +44,7 @@ pub(crate) async fn describe(
 }
 
 pub(crate) async fn of(services: &Services, caller: &Caller) -> Result<String, Problem> {
-    let status = super::query_any_node(&services.client).await?;
+    let status = super::view::query_any_node(&services.client).await?;
     Ok(shown_to(caller, services, &status).await)
 }
 
