@@ -30,10 +30,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::Settings;
 use crate::handle::Handle;
+use crate::startup::waiting::Waiting;
 
 /// Connections beyond this wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
-const NOT_JOINED: &str = "the node has not joined a cluster yet; its log states the reason";
 /// How long a client may take to send a request, and how long a connection may take to close.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The longest life of a connection, so that a client that does not read its response cannot occupy a place forever.
@@ -42,6 +42,19 @@ const CONNECTION_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 /// The handle of this node, once it has joined a cluster.
 pub(crate) type Joined = Arc<OnceLock<Handle>>;
 
+#[derive(Debug, Clone, Default)]
+struct Node {
+    joined: Joined,
+    waiting: Waiting,
+}
+
+impl Node {
+    /// The error says why the node does not serve yet.
+    fn handle(&self) -> Result<&Handle, Problem> {
+        self.joined.get().ok_or_else(|| Problem::new(ErrorCode::Unavailable, self.waiting.reason()))
+    }
+}
+
 #[derive(Debug, Serialize)]
 struct Ready {
     ready: bool,
@@ -49,8 +62,8 @@ struct Ready {
 }
 
 /// The routes of a node.
-pub(crate) fn routes(settings: &Settings, joined: Joined) -> Router {
-    let routes = router(joined);
+pub(crate) fn routes(settings: &Settings, joined: Joined, waiting: Waiting) -> Router {
+    let routes = router(Node { joined, waiting });
     if settings.http_tls {
         return routes;
     }
@@ -145,19 +158,19 @@ async fn accept(listener: &mut Box<dyn Listener>, permits: &Arc<Semaphore>) -> i
     Ok((connection, permit))
 }
 
-fn router(joined: Joined) -> Router {
+fn router(node: Node) -> Router {
     Router::new()
         .route("/healthz", get(alive))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
         .route("/v1/cluster", get(cluster))
         .fallback(|| async { problem(&Problem::new(ErrorCode::RouteNotFound, "no such path on this port")) })
-        .with_state(joined)
+        .with_state(node)
 }
 
 /// Fails only if a restart can help, so not for the lack of a quorum.
-async fn alive(State(joined): State<Joined>) -> Response {
-    match joined.get().and_then(|handle| handle.raft().failure()) {
+async fn alive(State(node): State<Node>) -> Response {
+    match node.joined.get().and_then(|handle| handle.raft().failure()) {
         Some(reason) => {
             let body = Json(serde_json::json!({"alive": false, "reason": reason}));
             (StatusCode::SERVICE_UNAVAILABLE, body).into_response()
@@ -166,27 +179,27 @@ async fn alive(State(joined): State<Joined>) -> Response {
     }
 }
 
-async fn ready(State(joined): State<Joined>) -> Response {
-    let reasons = match joined.get() {
-        Some(handle) => handle.why_not_ready().await,
-        None => vec![NOT_JOINED.to_owned()],
+async fn ready(State(node): State<Node>) -> Response {
+    let reasons = match node.handle() {
+        Ok(handle) => handle.why_not_ready().await,
+        Err(waiting) => vec![waiting.detail],
     };
     let status = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(Ready { ready: reasons.is_empty(), reasons })).into_response()
 }
 
-async fn cluster(State(joined): State<Joined>) -> Response {
-    match joined.get() {
-        Some(handle) => Json(handle.cluster_status()).into_response(),
-        None => problem(&Problem::new(ErrorCode::Unavailable, NOT_JOINED)),
+async fn cluster(State(node): State<Node>) -> Response {
+    match node.handle() {
+        Ok(handle) => Json(handle.cluster_status()).into_response(),
+        Err(waiting) => problem(&waiting),
     }
 }
 
-async fn metrics(State(joined): State<Joined>) -> Response {
-    let Some(handle) = joined.get() else {
-        return problem(&Problem::new(ErrorCode::Unavailable, NOT_JOINED));
-    };
-    encode_metrics(&handle.scrape().await)
+async fn metrics(State(node): State<Node>) -> Response {
+    match node.handle() {
+        Ok(handle) => encode_metrics(&handle.scrape().await),
+        Err(waiting) => problem(&waiting),
+    }
 }
 
 pub(crate) fn encode_metrics(metrics: &[MetricFamily]) -> Response {
@@ -217,7 +230,7 @@ mod tests {
         let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_address().unwrap();
         let shutdown = CancellationToken::new();
-        let serving = tokio::spawn(serve_routes(listener, router(Joined::default()), shutdown.clone()));
+        let serving = tokio::spawn(serve_routes(listener, router(Node::default()), shutdown.clone()));
         for opening in [
             "",
             "PRI * HT",
@@ -244,8 +257,11 @@ mod tests {
         let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_address().unwrap();
         let shutdown = CancellationToken::new();
-        let serving =
-            tokio::spawn(serve_routes(listener, routes(&settings, Joined::default()), shutdown.clone()));
+        let serving = tokio::spawn(serve_routes(
+            listener,
+            routes(&settings, Joined::default(), Waiting::default()),
+            shutdown.clone(),
+        ));
 
         for (path, host, is_refused) in [
             ("/v1/cluster", "page.example.com", true),

@@ -22,9 +22,11 @@ use self::start::{Node, start};
 use crate::config::Settings;
 use crate::handle::Handle;
 use crate::http::{self, Joined};
-use crate::startup::bootstrap::{self, BootstrapError};
+use crate::local::known_key::KnownKey;
+use crate::startup::bootstrap::BootstrapError;
 use crate::startup::components::Components;
 use crate::startup::identity::IdentityError;
+use crate::startup::waiting::Waiting;
 use crate::tasks::{
     announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, group_evictions,
     hand_over, lifecycle_check, page_in, queue_losses, queue_wakeups, retention, transactions, upgrade,
@@ -128,16 +130,19 @@ async fn run_until(
     let settings = Settings { bootstrap: settings.bootstrap.iter().map(with_port).collect(), ..settings };
 
     let joined = Joined::default();
+    let waiting = Waiting::default();
     let tasks = TaskTracker::new();
     let stop_http = CancellationToken::new();
-    let routes = http::routes(&settings, Arc::clone(&joined));
+    let routes = http::routes(&settings, Arc::clone(&joined), waiting.clone());
     tasks.spawn(http::serve_routes(http_listener, routes, stop_http.clone()));
     tasks.spawn(tls.clone().reload(stop_http.clone().cancelled_owned()));
 
+    let server_key = Arc::new(KnownKey::default());
+    let port_key = (!components.network.admits_only_members()).then(|| Arc::clone(&server_key) as _);
     let started = tokio::select! {
-        started = Box::pin(start(&settings, &components, &advertised, tls.cluster.clone())) => Some(started),
+        started = Box::pin(start(&settings, &components, &advertised, tls.cluster.clone(), server_key, &waiting)) => Some(started),
         () = shutdown.cancelled() => None,
-        () = reject_connections(&mut *node_listener) => None,
+        () = Box::pin(waiting.hold_port(&mut *node_listener, node_address, port_key)) => None,
     };
     let result = match started {
         None => Ok(()),
@@ -296,13 +301,4 @@ async fn superseded(task: Option<JoinHandle<Option<BootstrapError>>>) -> Bootstr
 async fn listen(network: &dyn Network, address: &str) -> Result<Box<dyn Listener>, RunError> {
     let listening = network.listen(address).await;
     listening.map_err(|source| RunError::Listen { address: address.to_owned(), source })
-}
-
-/// Closes all connections at once, so that clients try another node instead of waiting until this one has joined.
-async fn reject_connections(listener: &mut dyn Listener) {
-    loop {
-        if listener.accept().await.is_err() {
-            tokio::time::sleep(bootstrap::RETRY).await;
-        }
-    }
 }

@@ -6,5 +6,7 @@ pub(crate) mod components;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod lifecycle;
+pub(crate) mod obstacle;
 pub(crate) mod pairing;
 pub(crate) mod traces;
+pub(crate) mod waiting;

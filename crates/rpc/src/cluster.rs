@@ -1,9 +1,24 @@
 //! The metadata cluster: status, membership, leadership and feature level.
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, LogIndex, NodeId};
+use carnax_core::problem::Problem;
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterStatus, ClusterUpgraded, MembershipChanged};
+
+/// Marks the refusal of an empty node. Frontends do not try another node after a new code or a reason.
+const EMPTY_FOLDER: &str = "empty folder";
+
+/// The answer to every call at a node that has an empty folder, and cannot join its cluster.
+pub fn empty_node(detail: &str) -> Problem {
+    Problem::new(ErrorCode::Unavailable, detail).with(|facts| facts.actual = Some(EMPTY_FOLDER.to_owned()))
+}
+
+/// Whether a refusal is that of an [`empty_node`].
+pub fn is_empty_node(problem: &Problem) -> bool {
+    problem.code == ErrorCode::Unavailable && problem.facts.actual.as_deref() == Some(EMPTY_FOLDER)
+}
 
 /// The name by which a call is addressed to one node. Its address is not enough: another node may listen there by now.
 pub fn node_name(cluster: ClusterId, node: NodeId) -> String {

@@ -18,7 +18,7 @@ use carnax_platform::log_repeated;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::concern::{ClockOffset, ReportClockOffset};
 use carnax_rpc::outcome::FrontendOutcomes;
-use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend, level};
+use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend, is_empty_node, level};
 use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -223,11 +223,22 @@ impl Monitor {
         let (answers, ()) = tokio::join!(answers, sleep(try_timeout));
         let is_silent = answers.values().all(Result::is_err);
         let mut detail = format!("no metadata {} reachable", if is_silent { "node" } else { "leader" });
+        // Empty nodes ask each other, so one of them has the cause and the remedy for all.
+        let of_empty_node = answers.values().find_map(|answer| match answer {
+            Err(CallError::Refused(problem)) if is_silent && is_empty_node(problem) => Some(problem),
+            _ => None,
+        });
+        if let Some(problem) = of_empty_node {
+            detail = format!("no metadata node serves: {}", problem.detail);
+        }
         for (address, answer) in answers {
             let state = match answer.map(|status| status.leader) {
                 Ok(Some(leader)) => format!("reports node {leader} as the leader"),
                 Ok(None) => "runs without a leader".to_owned(),
                 Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => reason,
+                Err(CallError::Refused(problem)) if is_empty_node(&problem) => {
+                    "has an empty folder".to_owned()
+                }
                 Err(CallError::Refused(problem)) => problem.to_string(),
             };
             detail.push_str(&format!("; {address}: {state}"));

@@ -14,7 +14,7 @@ use carnax_platform::rpc::{Router, serve};
 use carnax_rpc::concern::{Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth};
 use carnax_rpc::{
     CheckpointState, ClusterSettings, ClusterStatus, DescribeCluster, FindToken, FrontendReported, NodeRole,
-    NodeStatus, ReportFrontend, StateCheckpoint, StateChecksum, TokenFound, level,
+    NodeStatus, ReportFrontend, StateCheckpoint, StateChecksum, TokenFound, empty_node, level,
 };
 use http::StatusCode;
 
@@ -258,4 +258,21 @@ async fn different_states_make_the_cluster_unhealthy_and_a_possible_upgrade_is_a
 
     let cluster = frontend.get("/v1/cluster").await.json();
     assert!(cluster.get("states").is_none() && cluster.get("notices").is_none(), "{cluster}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_advice_of_empty_nodes_comes_first() {
+    let (listener, address) = network::listen().await;
+    tokio::spawn(serve(listener, Router::refusing(|| empty_node("run a restore")), pending()));
+    let frontend = start_with(|settings| settings.metadata = vec![address]).await;
+
+    assert!(
+        frontend.get("/readyz").await.problem("no_quorum")["detail"].to_string().contains("run a restore")
+    );
+    tokio::time::sleep(DEADLINE).await;
+    let problem = frontend.get("/readyz").await.problem("no_quorum");
+    assert!(
+        problem["detail"].as_str().unwrap().starts_with("no metadata node serves: run a restore"),
+        "{problem}"
+    );
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_metadata_state::{State, answer};
 use carnax_platform::network::Network;
-use carnax_platform::rpc::{Channel, ChannelSettings};
-use carnax_rpc::DescribeCluster;
+use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_rpc::{DescribeCluster, is_empty_node};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
@@ -72,10 +72,14 @@ pub(super) async fn check_stopped(
 /// Describes the node at an address, unless there is none or it does not belong to the cluster.
 async fn probe(network: &Arc<dyn Network>, cluster: ClusterId, address: &str) -> Option<String> {
     let channel = Channel::new(Arc::clone(network), address, &ChannelSettings::default()).ok()?;
-    if let Ok(status) = channel.call(DescribeCluster {}, TIMEOUT).await {
-        return (status.cluster == Some(cluster)).then(|| format!("the node at {address} answers"));
+    match channel.call(DescribeCluster {}, TIMEOUT).await {
+        Ok(status) => {
+            return (status.cluster == Some(cluster)).then(|| format!("the node at {address} answers"));
+        }
+        Err(CallError::Refused(problem)) if is_empty_node(&problem) => return None,
+        Err(_) => {}
     }
-    // A node that waits with an empty folder closes each connection. One that is paused or expects TLS does not.
+    // A node that has just started with an empty folder closes each connection. One that is paused or expects TLS does not.
     let may_be_member = match timeout(TIMEOUT, network.connect(address)).await.ok()? {
         Ok(mut connection) => match timeout(TIMEOUT, connection.read_u8()).await {
             Ok(Err(error)) => is_tls_failure(&error),

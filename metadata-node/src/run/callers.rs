@@ -103,7 +103,7 @@ async fn the_http_port_supports_tls_with_clients_that_prefer_http2() {
     let listener = tls.listener(TcpNetwork.listen("127.0.0.1:0").await.unwrap());
     let address = listener.local_address().unwrap();
     let stop = CancellationToken::new();
-    let routes = http::routes(&settings, Joined::default());
+    let routes = http::routes(&settings, Joined::default(), Waiting::default());
     let serving = tokio::spawn(http::serve_routes(listener, routes, stop.clone()));
     let mut config = ClientConfig::clone(&client(&ca, None));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -135,7 +135,7 @@ async fn start_node(settings: Settings, stop: &CancellationToken) -> (rpc::Route
     let address = listener.local_address().unwrap();
     let bootstrap = vec![address.to_string()];
     let settings = Settings { bootstrap, ..settings };
-    let node = start(&settings, &components, &address.to_string(), None).await.unwrap();
+    let node = start(&settings, &components, &address.to_string(), None, Arc::default(), &Waiting::default()).await.unwrap();
     let router = router(&node.handle, stop);
     tokio::spawn(rpc::serve(listener, router.clone(), stop.clone().cancelled_owned()));
     (router, address)

@@ -20,6 +20,7 @@ use crate::stamper::Stamper;
 use crate::startup::components::Components;
 use crate::startup::identity::Identity;
 use crate::startup::join::NewNode;
+use crate::startup::waiting::Waiting;
 use crate::tasks::address_reporter::AddressReporter;
 use crate::tasks::backup::{self, Backup, BackupOff, Vault};
 use crate::tasks::disk_monitor::DiskMonitor;
@@ -54,11 +55,12 @@ pub(super) async fn start(
     components: &Components,
     advertised: &str,
     tls: Option<ClusterTls>,
+    server_key: Arc<KnownKey>,
+    waiting: &Waiting,
 ) -> Result<Node, RunError> {
     if components.disk.is_half_restored()? {
         return Err(RunError::HalfRestored);
     }
-    let server_key = Arc::new(KnownKey::default());
     let needs_key = !components.network.admits_only_members();
     let network = KeyNetwork::wrap(Arc::clone(&components.network), Arc::<KnownKey>::clone(&server_key));
     let components = &Components { network, ..components.clone() };
@@ -71,6 +73,7 @@ pub(super) async fn start(
         disk,
         level_max: settings.level_max(),
         server_key: needs_key.then_some(&server_key),
+        waiting,
     };
     let identity = identity(&new_node).await?;
     let cluster = identity.cluster;

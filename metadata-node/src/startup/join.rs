@@ -2,6 +2,7 @@
 //!
 //! Design: `docs/dev/design/membership.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,16 +11,23 @@ use carnax_core::id::{ClusterId, NodeId};
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::log_repeated;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
-use carnax_rpc::{AddNode, MembershipChanged};
+use carnax_rpc::{AddNode, MembershipChanged, is_empty_node};
+use tokio::time::Instant;
 
 use crate::local::known_key::KnownKey;
 use crate::startup::bootstrap::{self, BootstrapDocument, BootstrapError, Claim};
 use crate::startup::components::Components;
 use crate::startup::identity::Identity;
+use crate::startup::obstacle::{Answer, Obstacle};
+use crate::startup::traces::Traces;
+use crate::startup::waiting::Waiting;
 use crate::tasks::key_keeper;
 
 /// The timeout for a call to another node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node tries to join before its port answers. Until then, voters may probe that port to replace a leader that has
+/// lost its disk.
+const ANSWER_AFTER: Duration = Duration::from_secs(3);
 
 /// A node without an identity.
 pub(crate) struct NewNode<'a> {
@@ -32,6 +40,7 @@ pub(crate) struct NewNode<'a> {
     pub(crate) level_max: FeatureLevel,
     /// `None` if the network needs no key.
     pub(crate) server_key: Option<&'a KnownKey>,
+    pub(crate) waiting: &'a Waiting,
 }
 
 impl NewNode<'_> {
@@ -42,32 +51,65 @@ impl NewNode<'_> {
             let cluster = ClusterId::from_parts(now, self.components.entropy.next_u128());
             bootstrap::new_document(cluster, self.disk, self.advertised, self.bootstrap, now)
         });
-        let mut last_reason = String::new();
+        let started = Instant::now();
+        let mut has_backup = None;
         loop {
             let store = &*self.components.object_store;
             let entropy = &*self.components.entropy;
-            let reason = match bootstrap::claim(store, entropy, wanted.clone(), self.disk).await {
-                Ok(Claim::Won(document)) => return self.create_cluster(document).await,
+            let obstacle = match bootstrap::claim(store, entropy, wanted.clone(), self.disk).await {
+                Ok(Claim::Won(document)) => {
+                    self.waiting.end();
+                    return self.create_cluster(document).await;
+                }
                 Ok(Claim::Taken(document)) if document.disk == bootstrap::STANDBY_DISK => {
-                    "this object store belongs to a standby that is not promoted".to_owned()
+                    Obstacle::Temporary(
+                        "this object store belongs to a standby that is not promoted".to_owned(),
+                    )
                 }
                 Ok(Claim::Taken(document)) => match self.join(&document).await {
-                    Ok(identity) => return Ok(identity),
-                    Err(reason) => reason,
+                    Ok(identity) => {
+                        self.waiting.end();
+                        return Ok(identity);
+                    }
+                    Err(obstacle) => obstacle,
                 },
-                Ok(Claim::Absent) => {
+                Ok(Claim::Absent) => Obstacle::Temporary(
                     "no cluster exists in this object store, and the bootstrap list of this node does not \
                      contain its own address (--bootstrap)"
-                        .to_owned()
+                        .to_owned(),
+                ),
+                Err(BootstrapError::ObjectStore(error)) if error.is_transient() => {
+                    Obstacle::Temporary(error.to_string())
                 }
-                Err(BootstrapError::ObjectStore(error)) if error.is_transient() => error.to_string(),
                 Err(error) => return Err(error),
             };
-            if reason != last_reason {
-                tracing::info!(%reason, "node waits to join");
-                last_reason = reason;
+
+            self.announce(&obstacle, &mut has_backup).await;
+            if started.elapsed() >= ANSWER_AFTER {
+                self.waiting.refuse_calls();
             }
             tokio::time::sleep(bootstrap::RETRY).await;
+        }
+    }
+
+    /// Logs a new obstacle, and shows it on both ports. `has_backup` remembers the search for a backup while there is no log.
+    async fn announce(&self, obstacle: &Obstacle, has_backup: &mut Option<bool>) {
+        let lacks_log = matches!(obstacle, Obstacle::NoLog { .. });
+        if !lacks_log {
+            *has_backup = None;
+        } else if has_backup.is_none() {
+            let traces = Box::pin(Traces::find(&*self.components.object_store)).await;
+            *has_backup = traces.ok().map(|traces| traces.backup.is_some());
+        }
+
+        let reason = obstacle.sentence(has_backup.unwrap_or(true));
+        if !self.waiting.set_reason(&reason) {
+            return;
+        }
+        if lacks_log {
+            tracing::error!(%reason, "no node has the log of the cluster");
+        } else {
+            tracing::info!(%reason, "node waits to join");
         }
     }
 
@@ -94,30 +136,28 @@ impl NewNode<'_> {
         })
     }
 
-    /// Asks every known node to add this one, and follows references to the leader. Returns the last failure if none
-    /// does.
-    async fn join(&self, document: &BootstrapDocument) -> Result<Identity, String> {
+    /// Asks every known node to add this one, and follows references to the leader.
+    async fn join(&self, document: &BootstrapDocument) -> Result<Identity, Obstacle> {
         if let Some(known) = self.server_key {
             let stored = key_keeper::read(&*self.components.object_store, document.cluster).await;
-            if let (Some(key), _) = stored.map_err(|error| error.to_string())? {
+            if let (Some(key), _) = stored.map_err(|error| Obstacle::Temporary(error.to_string()))? {
                 known.set(key);
             }
         }
 
         let mut addresses: Vec<String> = vec![document.address.clone()];
         addresses.extend(document.voters.iter().chain(self.bootstrap).cloned());
-        let mut asked: Vec<String> = Vec::new();
-        let mut reason = "no other node of the cluster is known".to_owned();
+        let mut answers = BTreeMap::new();
         while let Some(address) = addresses.pop() {
-            if address.is_empty() || address == self.advertised || asked.contains(&address) {
+            if address.is_empty() || address == self.advertised || answers.contains_key(&address) {
                 continue;
             }
-            asked.push(address.clone());
-            match self.ask(&address).await {
+            let answer = match self.ask(&address).await {
                 // After a restore, nodes of the former cluster may still run at these addresses.
-                Ok(joined) if joined.cluster != document.cluster => {
-                    reason = format!("the node at {address} belongs to another cluster, {}", joined.cluster);
-                }
+                Ok(joined) if joined.cluster != document.cluster => Answer::Refused(format!(
+                    "the node at {address} belongs to another cluster, {}",
+                    joined.cluster
+                )),
                 Ok(joined) => {
                     return Ok(Identity {
                         cluster: document.cluster,
@@ -126,17 +166,17 @@ impl NewNode<'_> {
                         bootstrap: None,
                     });
                 }
-                Err(error) => {
-                    reason = error.to_string();
-                    if let CallError::Refused(problem) = error
-                        && problem.code == ErrorCode::NotLeader
-                    {
-                        addresses.extend(problem.facts.leader_address);
-                    }
+                Err(CallError::Refused(problem)) if is_empty_node(&problem) => Answer::Empty,
+                Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
+                    addresses.extend(problem.facts.leader_address.clone());
+                    Answer::Referred(format!("{address}: {problem}"))
                 }
-            }
+                Err(CallError::Refused(problem)) => Answer::Refused(format!("{address}: {problem}")),
+                Err(error) => Answer::Silent(error.to_string()),
+            };
+            answers.insert(address, answer);
         }
-        Err(reason)
+        Err(Obstacle::new(&answers, document, self.bootstrap))
     }
 
     async fn ask(&self, address: &str) -> Result<MembershipChanged, CallError> {

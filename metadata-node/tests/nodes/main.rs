@@ -24,6 +24,7 @@ mod identity;
 mod jobs;
 mod leases;
 mod lifecycle;
+mod lost_disks;
 mod members;
 mod offset_commits;
 mod queues;

@@ -53,6 +53,8 @@ type Gate = Arc<dyn Fn(Incoming<'_>) -> Result<(), Problem> + Send + Sync>;
 
 type Relay = Arc<dyn Fn(&str) -> Option<Channel> + Send + Sync>;
 
+type Refusal = Arc<dyn Fn() -> Problem + Send + Sync>;
+
 /// A call whose request is not read yet.
 #[derive(Debug, Clone, Copy)]
 pub struct Incoming<'a> {
@@ -72,6 +74,7 @@ pub struct Router {
     gate: Option<Gate>,
     relay: Option<Relay>,
     name: Option<String>,
+    refusal: Option<Refusal>,
 }
 
 impl fmt::Debug for Router {
@@ -84,6 +87,11 @@ impl Router {
     /// Creates an empty router.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a router that answers all calls of all callers with a problem.
+    pub fn refusing(refusal: impl Fn() -> Problem + Send + Sync + 'static) -> Self {
+        Self { refusal: Some(Arc::new(refusal)), ..Self::default() }
     }
 
     /// Adds a call with one reply. The handler is cancelled when the client's deadline passes or it disconnects.
@@ -219,6 +227,9 @@ impl Router {
 
     /// Starts the response to a call.
     fn route(&self, request: http::Request<Body>) -> Result<Responding, Problem> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal());
+        }
         let Some((callers, handler)) = self.handlers.get(request.uri().path()) else {
             let unknown = Status::unimplemented(format!("no call at {}", request.uri().path()));
             return Ok(respond(unknown));

@@ -8,7 +8,7 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::concern::DescribeNodeHealth;
-use carnax_rpc::{ClusterStatus, DescribeCluster, NodeRole, NodeStatus};
+use carnax_rpc::{ClusterStatus, DescribeCluster, NodeRole, NodeStatus, is_empty_node};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 /// Time after which all nodes are asked for the status. Waiting for paused nodes in turn would take longer than
@@ -28,6 +28,8 @@ pub(crate) struct ClusterView {
 enum Presence {
     Runs,
     Missing,
+    /// A node with an empty folder.
+    Empty,
 }
 
 /// Queries the leader, because only the leader knows which nodes are unreachable and whether it has a quorum.
@@ -132,6 +134,9 @@ fn interpret(answer: Result<ClusterStatus, CallError>) -> (Presence, String) {
         Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => {
             (Presence::Missing, format!("does not answer: {reason}"))
         }
+        Err(CallError::Refused(problem)) if is_empty_node(&problem) => {
+            (Presence::Empty, "has an empty folder".to_owned())
+        }
         Err(CallError::Refused(problem)) if problem.code == ErrorCode::NodeNotFound => {
             (Presence::Missing, format!("does not answer: {}", problem.detail))
         }
@@ -144,9 +149,15 @@ fn diagnosis(voters: &[Presence]) -> String {
     let count = |wanted| voters.iter().filter(|presence| **presence == wanted).count();
     let all = voters.len();
     let running = count(Presence::Runs);
+    let empty = count(Presence::Empty);
 
     let cause = if all == 0 {
         "the node that has answered knows no members yet; wait, or check that the other nodes run and reach it".to_owned()
+    } else if all - empty <= all / 2 {
+        format!(
+            "{empty} of {all} voters have empty folders; check their volumes and --dir; if the folders are lost, stop all nodes \
+             and run `carnax-metadata-node restore` (docs/operate/backup.md#restore)"
+        )
     } else if running > all / 2 {
         format!(
             "{running} of {all} voters run, but have elected none; follow what they report, or else check the network \
@@ -168,17 +179,20 @@ async fn waits_of(client: &MetadataClient, known: &ClusterStatus, node: &NodeSta
 
 #[cfg(test)]
 mod tests {
-    use super::Presence::{Missing, Runs};
+    use super::Presence::{Empty, Missing, Runs};
     use super::*;
 
     #[test]
     fn the_remedy_for_a_missing_leader_follows_from_the_voters() {
-        let remedies = ["follow what they report", "start the missing"];
+        let remedies = ["follow what they report", "start the missing", "restore"];
         for (voters, expected) in [
             (&[Runs, Runs, Runs][..], "follow what they report"),
             (&[Runs, Runs, Missing], "follow what they report"),
             (&[Runs, Missing, Missing], "start the missing"),
             (&[Runs, Runs, Missing, Missing], "start the missing"),
+            (&[Runs, Empty, Missing], "start the missing"),
+            (&[Runs, Empty, Empty], "restore"),
+            (&[Runs, Runs, Empty, Empty], "restore"),
         ] {
             let text = diagnosis(voters);
             assert!(remedies.iter().all(|remedy| text.contains(remedy) == (*remedy == expected)), "{text}");
