@@ -10,6 +10,7 @@ mod store;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::cluster_document::{self, BYTES_MAX};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::problem::Problem;
@@ -150,7 +151,11 @@ impl BucketCheck {
                 self.check_mark().await?;
             }
             *self.last_match() = Some(Match { cluster, incarnation, is_current: true });
-            if self.health.update(|status| status.wrong_bucket = None).wrong_bucket.is_some() {
+            let before = self.health.update(|status| {
+                status.wrong_bucket = None;
+                status.unconfirmed_bucket = None;
+            });
+            if before.wrong_bucket.is_some() {
                 tracing::info!(%cluster, "object store matches the metadata nodes again");
             }
             Ok(incarnation)
@@ -190,11 +195,15 @@ impl BucketCheck {
             unless_at = Some(address(&*self.store, &location(&self.url)).await?);
         }
 
-        let marked =
-            self.ask_for_mark(unless_at).await.map_err(|problem| unanswered(MARKS, &problem.to_string()))?;
+        let marked = self.ask_for_mark(unless_at).await.map_err(|problem| {
+            self.note_failure(&problem);
+            unanswered(MARKS, &problem.to_string())
+        })?;
         let BucketMarked { location, mark: Some(mark) } = marked else { return Ok(()) };
 
-        if self.read_document::<Marks>(MARKS).await?.is_some_and(|found| found.marks.contains(&mark)) {
+        let marks = self.read_document::<Marks>(MARKS).await;
+        let marks = marks.inspect_err(|error| self.note_failure(&Problem::new(error.code(), error)))?;
+        if marks.is_some_and(|found| found.marks.contains(&mark)) {
             *self.known_address() = Some(location);
             return Ok(());
         }
@@ -208,6 +217,13 @@ impl BucketCheck {
 
     async fn ask_for_mark(&self, unless_at: Option<String>) -> Result<BucketMarked, Problem> {
         self.client.command(MarkBucket { unless_at }).await.map_err(CommandError::into_problem)
+    }
+
+    /// Reports a failure of the store that keeps this frontend from its first upload.
+    fn note_failure(&self, problem: &Problem) {
+        if problem.code == ErrorCode::ObjectStoreUnavailable && self.last_match().is_none() {
+            self.health.update(|status| status.unconfirmed_bucket = Some(problem.clone()));
+        }
     }
 
     fn refuse(&self, detail: String) -> ObjectStoreError {

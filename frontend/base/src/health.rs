@@ -42,6 +42,8 @@ pub struct Status {
     pub store: Option<Problem>,
     /// Set while the object store is not that of the metadata nodes.
     pub wrong_bucket: Option<Problem>,
+    /// Set while the store fails the comparison with that of the metadata nodes, before which nothing is uploaded.
+    pub unconfirmed_bucket: Option<Problem>,
     /// Set while the feature level of the cluster is too low for this frontend.
     pub below_floor: Option<Problem>,
     /// Set while the cluster is fenced for its standby.
@@ -113,7 +115,7 @@ impl Status {
 
     /// The object store does not answer, refuses reads or writes, or is the wrong one.
     pub fn store_lost(&self) -> Option<&Problem> {
-        self.wrong_bucket.as_ref().or(self.store.as_ref())
+        self.wrong_bucket.as_ref().or(self.store.as_ref()).or(self.unconfirmed_bucket.as_ref())
     }
 
     /// The cluster has handed its clients over to its standby.

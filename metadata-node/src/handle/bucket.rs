@@ -10,6 +10,7 @@ use carnax_core::cluster_document::{self, BYTES_MAX, FORMAT_VERSION};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStoreError, address};
+use carnax_platform::log_repeated;
 use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
 use carnax_rpc::concern::{Concern, Kind};
 use tokio::time::Instant;
@@ -91,7 +92,7 @@ impl Handle {
         checked
     }
 
-    /// Checks the identity, and writes the bootstrap document again if it is missing.
+    /// Checks the identity, and tries to write the bootstrap document again if it is missing. Only empty nodes need that one.
     pub(crate) async fn check_documents(&self) -> Result<(), BootstrapError> {
         let status = self.raft().status();
         let voters: Vec<String> =
@@ -101,7 +102,16 @@ impl Handle {
             bootstrap::restored_document(self.cluster(), self.incarnation(), first, self.log_time());
 
         self.check_identity().await?;
-        bootstrap::write_if_missing(self.store(), &BootstrapDocument { voters, ..document }).await
+        if let Err(error) =
+            bootstrap::write_if_missing(self.store(), &BootstrapDocument { voters, ..document }).await
+        {
+            log_repeated!(
+                warn,
+                error = format!("{:#}", anyhow::Error::from(error)),
+                "failed to check the bootstrap document"
+            );
+        }
+        Ok(())
     }
 
     async fn write_mark(&self) -> Result<u64, BootstrapError> {

@@ -42,7 +42,9 @@ impl Handle {
         if status.leadership.leads && self.0.admin_token_pending.load(Ordering::Relaxed) {
             reasons.push("the configured administrator token is not created yet".to_owned());
         }
-        reasons.extend(self.disk_space().shortage().map(|shortage| format!("the disk is nearly full: {shortage}")));
+        reasons.extend(
+            self.disk_space().shortage().map(|shortage| format!("the disk is nearly full: {shortage}")),
+        );
         reasons
     }
 

@@ -135,7 +135,9 @@ async fn start_node(settings: Settings, stop: &CancellationToken) -> (rpc::Route
     let address = listener.local_address().unwrap();
     let bootstrap = vec![address.to_string()];
     let settings = Settings { bootstrap, ..settings };
-    let node = start(&settings, &components, &address.to_string(), None, Arc::default(), &Waiting::default()).await.unwrap();
+    let node = start(&settings, &components, &address.to_string(), None, Arc::default(), &Waiting::default())
+        .await
+        .unwrap();
     let router = router(&node.handle, stop);
     tokio::spawn(rpc::serve(listener, router.clone(), stop.clone().cancelled_owned()));
     (router, address)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carnax_core::object_key::BOOTSTRAP;
 use carnax_object_store::{FaultStore, ObjectStore, Verb};
 use carnax_rpc::bucket::MarkBucket;
 use carnax_rpc::concern::Kind;
@@ -118,5 +119,14 @@ fn a_follower_without_the_store_is_a_concern_of_a_busy_cluster_until_it_has_it_a
         let requests = stores[follower].calls_total();
         tokio::time::sleep(Duration::from_secs(660)).await;
         assert_eq!(stores[follower].calls_total(), requests, "an idle follower sends no request");
+    });
+}
+
+#[test]
+fn a_bootstrap_document_that_cannot_be_read_stops_no_mark() {
+    simulate(async {
+        let (cluster, _) = start().await;
+        cluster.store.deny_in(BOOTSTRAP, &Verb::ALL);
+        cluster.call(MarkBucket { unless_at: None }).await.unwrap();
     });
 }

@@ -158,7 +158,7 @@ fn compact(slices: &[Stored], new: Range<Offset>, tombstones_until: Offset, keys
     while survey.next_slices().is_some() {
         survey.step(&found).unwrap();
     }
-    let Findings { parts, removals, clean_until, tombstones_left } = survey.finish();
+    let Findings { parts, removals, clean_until, tombstones_left, .. } = survey.finish();
     let in_parts: u64 = parts.iter().map(|part| removals.count(&part.slices)).sum();
 
     let mut compacted = Vec::new();

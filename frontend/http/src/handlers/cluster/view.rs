@@ -111,6 +111,7 @@ async fn search(
 
     let mut findings = BTreeMap::new();
     let mut voters = Vec::new();
+    let mut reports = BTreeMap::new();
     while let Some((node, answer, waits)) = answers.next().await {
         let (presence, finding) = match answer {
             Ok(status) if is_wanted(&status) => return Ok(status),
@@ -118,9 +119,11 @@ async fn search(
         };
         findings
             .insert(node.node, format!("metadata node {} at {} {finding}{waits}", node.node, node.address));
+        reports.extend((!waits.is_empty()).then_some((node.node, waits)));
         voters.extend((node.role == NodeRole::Voter).then_some(presence));
     }
-    Err([diagnosis(&voters)].into_iter().chain(findings.into_values()).collect())
+    let report = reports.values().next().map(String::as_str);
+    Err([diagnosis(&voters, report)].into_iter().chain(findings.into_values()).collect())
 }
 
 fn interpret(answer: Result<ClusterStatus, CallError>) -> (Presence, String) {
@@ -144,8 +147,8 @@ fn interpret(answer: Result<ClusterStatus, CallError>) -> (Presence, String) {
     }
 }
 
-/// Why these voters have no leader, and what to do.
-fn diagnosis(voters: &[Presence]) -> String {
+/// Why these voters have no leader, and what to do. `report` is what one of them [waits for](waits_of).
+fn diagnosis(voters: &[Presence], report: Option<&str>) -> String {
     let count = |wanted| voters.iter().filter(|presence| **presence == wanted).count();
     let all = voters.len();
     let running = count(Presence::Runs);
@@ -159,10 +162,8 @@ fn diagnosis(voters: &[Presence]) -> String {
              and run `carnax-metadata-node restore` (docs/operate/backup.md#restore)"
         )
     } else if running > all / 2 {
-        format!(
-            "{running} of {all} voters run, but have elected none; follow what they report, or else check the network \
-             between them"
-        )
+        let cause = report.unwrap_or("; check the network between them");
+        format!("{running} of {all} voters run, but have elected none{cause}")
     } else {
         format!("only {running} of {all} voters answer; start the missing metadata nodes")
     };
@@ -184,18 +185,19 @@ mod tests {
 
     #[test]
     fn the_remedy_for_a_missing_leader_follows_from_the_voters() {
-        let remedies = ["follow what they report", "start the missing", "restore"];
+        let remedies = ["check the network", "start the missing", "restore"];
         for (voters, expected) in [
-            (&[Runs, Runs, Runs][..], "follow what they report"),
-            (&[Runs, Runs, Missing], "follow what they report"),
+            (&[Runs, Runs, Runs][..], "check the network"),
+            (&[Runs, Runs, Missing], "check the network"),
             (&[Runs, Missing, Missing], "start the missing"),
             (&[Runs, Runs, Missing, Missing], "start the missing"),
             (&[Runs, Empty, Missing], "start the missing"),
             (&[Runs, Empty, Empty], "restore"),
             (&[Runs, Runs, Empty, Empty], "restore"),
         ] {
-            let text = diagnosis(voters);
+            let text = diagnosis(voters, None);
             assert!(remedies.iter().all(|remedy| text.contains(remedy) == (*remedy == expected)), "{text}");
         }
+        assert!(diagnosis(&[Runs; 3], Some(": it waits; act")).ends_with("have elected none: it waits; act"));
     }
 }

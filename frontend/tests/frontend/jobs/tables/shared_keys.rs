@@ -283,7 +283,7 @@ async fn only_a_valid_header_makes_a_tombstone_a_move() {
         let frontend = start().await;
         let key = keys_in(0, 2).next().unwrap();
         put(&frontend, 0, &key, Some(1)).await;
-        let headers = json!([{"key": "carnax-moved-to", "value": header}]);
+        let headers = json!([["carnax-moved-to", header]]);
         append(&frontend, json!([{"partition": 1, "key": key, "value": null, "headers": headers}])).await;
 
         assert_eq!(condition(&frontend).await[0], state, "{header}");
