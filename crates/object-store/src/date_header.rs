@@ -17,9 +17,10 @@ pub(crate) async fn capture<T>(request: impl Future<Output = T>) -> (T, Option<T
 
 /// Passes the date of a response to [`capture`], if the request runs within it.
 ///
-/// A refusal counts, because stores refuse the signature of a machine with a wrong clock. A server error may come from a proxy.
+/// A refusal counts, because stores refuse the signature of a machine with a wrong clock. A server error may come from a proxy,
+/// and a response with an `Age` comes from a cache, which keeps the date of the original.
 pub(crate) fn note(response: &HttpResponse) {
-    if !response.status().is_server_error() {
+    if !response.status().is_server_error() && !response.headers().contains_key("age") {
         let _ = DATE.try_with(|date| date.set(response.headers().get("date").and_then(parse)));
     }
 }
@@ -63,7 +64,9 @@ mod tests {
         for status in [200, 403, 404] {
             assert_eq!(store(status, HEADER).await.time("key").await.unwrap(), Some(TIME), "{status}");
         }
-        assert_eq!(store(404, "").await.time("key").await.unwrap(), None);
+        for header in ["", "date: Tue, 14 Nov 2023 22:13:20 GMT\r\nage: 3600\r\n"] {
+            assert_eq!(store(404, header).await.time("key").await.unwrap(), None, "{header}");
+        }
 
         for (status, header) in [(502, HEADER), (403, "")] {
             assert!(store(status, header).await.time("key").await.is_err(), "{status}");
