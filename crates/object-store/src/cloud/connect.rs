@@ -99,6 +99,7 @@ fn azure_variables(variables: &[(String, String)]) -> Result<Vec<(String, String
         parts.find(|(it, _)| it.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     };
     let account = variable("AZURE_STORAGE_ACCOUNT").or_else(|| part("AccountName"));
+    let account = account.or_else(|| account_of_endpoint(part("BlobEndpoint")?));
     let of_suffix = account
         .zip(part("EndpointSuffix"))
         .map(|(account, suffix)| format!("https://{account}.blob.{suffix}"));
@@ -119,6 +120,11 @@ fn azure_variables(variables: &[(String, String)]) -> Result<Vec<(String, String
         return Err(ObjectStoreError::Misconfigured { detail, source: None });
     }
     Ok(all)
+}
+
+/// The start of the host name. With a custom domain, that is not the account, but a shared access signature needs none.
+fn account_of_endpoint(endpoint: &str) -> Option<&str> {
+    endpoint.split_once("://")?.1.split(['.', ':', '/']).next()
 }
 
 #[cfg(test)]
@@ -142,6 +148,16 @@ mod tests {
                 "AZURE_STORAGE_ENDPOINT=https://logs.blob.core.chinacloudapi.cn"
             ]
         );
+    }
+
+    #[test]
+    fn an_endpoint_and_a_signature_need_no_account_name() {
+        let text =
+            "BlobEndpoint=https://logs.blob.core.windows.net/;SharedAccessSignature=sv=2024-11-04&sig=c2ln";
+        let variables = [("AZURE_STORAGE_CONNECTION_STRING".to_owned(), text.to_owned())];
+
+        client(Cloud::Azure, "carnax", &variables, &Arc::default()).unwrap();
+        assert_eq!(azure_host(&variables).unwrap(), "logs.dfs.core.windows.net");
     }
 
     #[test]
