@@ -16,6 +16,7 @@ use crate::interrupt::Interrupted;
 use crate::output::{message, printable};
 
 const ERRORS_PAGE: &str = "docs/reference/errors.md";
+const REGISTRY_ERRORS: &str = "docs/reference/registry-api.md#errors";
 
 pub(crate) const HELP: &str = "Example: carnax topic create flights --partitions 12
 
@@ -73,6 +74,11 @@ pub(crate) fn code(result: &anyhow::Result<()>) -> ExitCode {
 
 /// The entry of the manual for an error of a server. A reason is more specific than its code.
 fn entry(problem: &ProblemDocument) -> String {
+    // Only the schema registry has numbers as codes.
+    if problem.code.parse::<u32>().is_ok() {
+        return REGISTRY_ERRORS.to_owned();
+    }
+
     let reason = problem.reason().map(Reason::as_str);
     let name = reason.unwrap_or(problem.code.as_str());
     format!("{ERRORS_PAGE}#{}", printable(name))
@@ -139,6 +145,9 @@ mod tests {
 
         let without_reason = ProblemDocument::from_problem(&Problem::of(ErrorCode::NoQuorum), None);
         assert_eq!(entry(&without_reason), "docs/reference/errors.md#no_quorum");
+
+        let of_registry = ProblemDocument { code: "409".to_owned(), ..without_reason };
+        assert_eq!(entry(&of_registry), "docs/reference/registry-api.md#errors");
     }
 
     #[test]
