@@ -8,6 +8,7 @@ mod simple;
 #[cfg(test)]
 mod tests;
 
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -41,9 +42,24 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     Arc::new(roots)
 });
 
+/// Cloud services may also have the authorities in the file `AWS_CA_BUNDLE`.
+static CLOUD_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+    let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) else {
+        return Arc::clone(&SYSTEM_ROOTS);
+    };
+
+    let bundle = rustls_native_certs::load_certs_from_paths(Some(Path::new(&path)), None);
+    let mut roots = RootCertStore::clone(&SYSTEM_ROOTS);
+    let (added, _) = roots.add_parsable_certificates(bundle.certs);
+    if added == 0 {
+        tracing::error!(?path, errors = ?bundle.errors, "no CA certificate in AWS_CA_BUNDLE");
+    }
+    Arc::new(roots)
+});
+
 /// A client for the AWS SDKs, which keeps up to `idle_max` idle connections per host.
 pub fn client(idle_max: usize) -> SharedHttpClient {
-    let sender = Sender::new(idle_max, trusting(Arc::clone(&SYSTEM_ROOTS)), Matcher::from_env());
+    let sender = Sender::new(idle_max, trusting(Arc::clone(&CLOUD_ROOTS)), Matcher::from_env());
     http_client_fn(move |settings, _| {
         SharedHttpConnector::new(Sender { timeout: settings.read_timeout(), ..sender.clone() })
     })
@@ -51,7 +67,7 @@ pub fn client(idle_max: usize) -> SharedHttpClient {
 
 /// The same for other libraries.
 pub fn connector(idle_max: usize) -> SharedHttpConnector {
-    SharedHttpConnector::new(Sender::new(idle_max, trusting(Arc::clone(&SYSTEM_ROOTS)), Matcher::from_env()))
+    SharedHttpConnector::new(Sender::new(idle_max, trusting(Arc::clone(&CLOUD_ROOTS)), Matcher::from_env()))
 }
 
 #[derive(Debug, Clone)]
