@@ -6,6 +6,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::ByteRange;
 
+use crate::failure_cause::FailureCause;
 use crate::verb::Verb;
 use crate::version::Version;
 
@@ -41,11 +42,14 @@ pub enum ObjectStoreError {
     /// The store failed or could not be reached. Nothing was done.
     #[error("object store unavailable, retry later: {verb} {key}: {source}")]
     Unavailable { verb: Verb, key: String, r#source: SharedError },
-    /// Credentials are missing or expired, or do not allow the operation, or the signature has a wrong time. Nothing was done.
+    /// Credentials are missing or do not allow the operation, or the signature has a wrong time. Nothing was done.
     #[error(
         "object store access denied, check credentials, permissions and the clock: {verb} {key}: {source}"
     )]
     Denied { verb: Verb, key: String, r#source: SharedError },
+    /// The store has failed for a cause with a known remedy. Nothing was done.
+    #[error("{cause}: {verb} {key}: {source}; {remedy}", remedy = cause.remedy())]
+    Diagnosed { cause: FailureCause, verb: Verb, key: String, r#source: SharedError },
     /// The result of a write is unknown: it may have been applied, or may still be applied.
     #[error(
         "outcome of object store write unknown, read the object before writing again: {verb} {key}: {source}"
@@ -79,6 +83,7 @@ impl ObjectStoreError {
             Self::Throttled { .. }
             | Self::Unavailable { .. }
             | Self::Denied { .. }
+            | Self::Diagnosed { .. }
             | Self::Misconfigured { .. } => ErrorCode::ObjectStoreUnavailable,
             Self::OutcomeUnknown { .. } => ErrorCode::OutcomeUnknown,
             Self::Invalid { .. } => ErrorCode::Internal,
@@ -87,7 +92,12 @@ impl ObjectStoreError {
 
     /// Whether the same call can succeed later without a change of configuration.
     pub const fn is_transient(&self) -> bool {
-        matches!(self, Self::Throttled { .. } | Self::Unavailable { .. } | Self::OutcomeUnknown { .. })
+        match self {
+            Self::Throttled { .. } | Self::Unavailable { .. } | Self::OutcomeUnknown { .. } => true,
+            // The name service may have failed instead.
+            Self::Diagnosed { cause, .. } => matches!(cause, FailureCause::MissingPathStyle),
+            _ => false,
+        }
     }
 
     pub(crate) fn not_found(key: &str) -> Self {
@@ -112,6 +122,15 @@ impl ObjectStoreError {
 
     pub(crate) fn denied(verb: Verb, key: &str, source: impl Into<SharedError>) -> Self {
         Self::Denied { verb, key: key.to_owned(), source: source.into() }
+    }
+
+    pub(crate) fn diagnosed(
+        cause: FailureCause,
+        verb: Verb,
+        key: &str,
+        source: impl Into<SharedError>,
+    ) -> Self {
+        Self::Diagnosed { cause, verb, key: key.to_owned(), source: source.into() }
     }
 
     pub(crate) fn outcome_unknown(verb: Verb, key: &str, source: impl Into<SharedError>) -> Self {

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::error::{ErrorMessage, ObjectStoreError};
+use crate::failure_cause::FailureCause;
 use crate::payload::Payload;
 use crate::store::{GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, RuleSample, StoreFuture};
 use crate::verb::Verb;
@@ -86,6 +87,7 @@ struct State {
     denied: Vec<Verb>,
     /// The start of the keys for which these are denied.
     denied_prefix: String,
+    diagnosed: BTreeMap<Verb, FailureCause>,
     rates: FaultRates,
     random: u64,
     /// The retries that callers can take; `None`: those of the inner store.
@@ -130,6 +132,11 @@ impl<S: ObjectStore> FaultStore<S> {
         let mut state = self.state();
         state.denied = verbs.to_vec();
         prefix.clone_into(&mut state.denied_prefix);
+    }
+
+    /// Fails all calls of these operations with `Diagnosed`. Replaces the previous list.
+    pub fn refuse(&self, verbs: &[Verb], cause: FailureCause) {
+        self.state().diagnosed = verbs.iter().map(|verb| (*verb, cause)).collect();
     }
 
     /// Limits the retries that callers can [take](ObjectStore::take_retry) from now on.
@@ -182,6 +189,9 @@ impl<S: ObjectStore> FaultStore<S> {
         wait(delay).await;
         if self.state().denies(verb, key) {
             return Err(ObjectStoreError::denied(verb, key, injected()));
+        }
+        if let Some(cause) = self.state().diagnosed.get(&verb).copied() {
+            return Err(ObjectStoreError::diagnosed(cause, verb, key, injected()));
         }
         match failure {
             None => {

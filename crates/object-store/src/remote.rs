@@ -108,13 +108,15 @@ impl RemoteStore {
         let mut maybe_applied = false;
         loop {
             let result = tokio::time::timeout(limit, Box::pin(attempt())).await;
-            let failed = match result.unwrap_or_else(|_| Err(FailedAttempt::timed_out(limit))) {
+            let mut failed = match result.unwrap_or_else(|_| Err(FailedAttempt::timed_out(limit))) {
                 Ok(value) => {
                     retries.succeeded();
                     return RetryResult { result: Ok(value), maybe_applied };
                 }
                 Err(failed) => failed,
             };
+            self.service.review(&mut failed);
+
             let pause = if failed.is_transient() { retries.pause(failed.is_throttled()) } else { None };
             let Some(pause) = pause else {
                 return RetryResult {

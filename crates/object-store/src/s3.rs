@@ -1,6 +1,8 @@
 //! A store in a bucket of Amazon S3 or a compatible server with conditional writes.
 
 mod bucket;
+#[cfg(test)]
+mod cause_tests;
 mod connect;
 mod errors;
 mod lifecycle;
@@ -36,7 +38,7 @@ impl S3Store {
     /// shared files, web identity, container and instance roles. Sends no request to the bucket.
     pub async fn open(bucket: &str, prefix: &str, settings: S3Settings) -> Self {
         let requests = Arc::<RequestCounter>::default();
-        let bucket = Arc::new(Bucket::new(connect::client(&settings, &requests).await, bucket, prefix));
+        let bucket = Arc::new(Bucket::new(connect::connect(&settings, &requests).await, bucket, prefix));
         let S3Settings { tries_max, try_time, hedging, .. } = settings;
         let limits = RequestLimits { tries_max, try_time, hedging };
         Self { remote: RemoteStore::new(Arc::<Bucket>::clone(&bucket), limits, requests), bucket }

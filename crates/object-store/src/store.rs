@@ -36,8 +36,8 @@ pub type StoreFuture<'a, T> = BoxFuture<'a, Result<T, ObjectStoreError>>;
 /// - **Durability.** When a write returns `Ok`, the object survives a power failure of this machine (with S3: the loss
 ///   of a zone).
 /// - **Unknown outcomes.** A write that may have been applied, or may still be applied, fails with
-///   [`ObjectStoreError::OutcomeUnknown`]. `Throttled`, `Unavailable` and `Denied` guarantee that nothing was written
-///   and nothing will be.
+///   [`ObjectStoreError::OutcomeUnknown`]. `Throttled`, `Unavailable`, `Denied` and `Diagnosed` guarantee that nothing
+///   was written and nothing will be.
 /// - **Retries** of transient errors happen within the store, with limits. Callers do not retry immediately.
 /// - **Cancellation.** Dropping the future of a read has no effect. Dropping the future of a write leaves its outcome
 ///   unknown: it can be applied at any later time.

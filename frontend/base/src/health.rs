@@ -14,7 +14,8 @@
 //! connection is closed after its next response.
 //!
 //! Without a leader, the other frontends probably have none either, and a browser gives up an event stream for good if it
-//! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual.
+//! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual. The same
+//! holds for a full store, which is full for all of them and still serves reads and deletions.
 //!
 //! Design: `docs/dev/design/withdrawal.md`.
 
@@ -24,6 +25,7 @@ pub mod requests;
 mod throttling;
 
 use carnax_core::problem::Problem;
+use carnax_object_store::FailureCause;
 use tokio::sync::watch;
 
 pub use self::observed_store::ObservedStore;
@@ -135,8 +137,8 @@ impl Status {
 
     /// Clients should use another frontend, for any reason.
     pub fn withdrawn(&self) -> Option<&Problem> {
-        let own_outage = self.leader_lost().or(self.store_lost()).filter(|_| self.others_work);
-        self.fenced().or(self.below_floor()).or(own_outage)
+        let own_outage = self.leader_lost().or(self.wrong_bucket.as_ref()).filter(|_| self.others_work);
+        self.fenced().or(self.below_floor()).or(own_outage).or(self.cut_off_from_store())
     }
 
     /// Withdrawn because no metadata node answers.
@@ -146,7 +148,8 @@ impl Status {
 
     /// Withdrawn because the object store does not answer, or refuses reads or writes.
     pub(crate) fn cut_off_from_store(&self) -> Option<&Problem> {
-        self.store.as_ref().filter(|_| self.others_work)
+        let is_full = |problem: &Problem| FailureCause::find_in(&problem.detail) == Some(FailureCause::Full);
+        self.store.as_ref().filter(|problem| self.others_work && !is_full(problem))
     }
 
     /// Withdrawn for a reason that the frontend which a client tries next probably does not share.

@@ -12,6 +12,7 @@ mod clocks;
 mod frontends;
 mod links;
 mod requests;
+mod store;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -36,6 +37,7 @@ pub(crate) use self::clocks::{of_clock, of_dispute, of_log_time, of_missing_witn
 pub(crate) use self::frontends::FrontendConcerns;
 pub(crate) use self::links::Links;
 pub(crate) use self::requests::RecentRequests;
+pub(crate) use self::store::store_concern;
 pub(crate) use self::watch::Watch;
 pub(crate) use self::wording::overdue;
 

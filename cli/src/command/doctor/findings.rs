@@ -1,5 +1,6 @@
 //! The results of the checks, and their output.
 
+use carnax_object_store::FailureCause;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -35,7 +36,7 @@ impl<'a> Findings<'a> {
         Self { out, reported, failures: 0, first_failure: None }
     }
 
-    /// Reports the result of a check, with the advice if it has failed.
+    /// Reports the result of a check, with the advice if it has failed. A named cause of the object store has its own advice.
     pub(super) fn add(
         &mut self,
         check: &str,
@@ -45,7 +46,11 @@ impl<'a> Findings<'a> {
         match result {
             Ok(detail) => self.pass(check, &detail),
             Err(error) => {
-                let detail = &format!("{error:#}");
+                let text = format!("{error:#}");
+                let cause = FailureCause::find_in(&text);
+                let advice = cause.map_or(advice, |cause| cause.remedy());
+                let detail = &cause.map(|cause| cause.without_remedy(&text)).unwrap_or(text);
+
                 self.failures += 1;
                 self.first_failure.get_or_insert(error);
                 self.print(&Finding { check, detail, advice: Some(advice), ..Finding::default() })

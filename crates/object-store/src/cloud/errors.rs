@@ -1,7 +1,9 @@
 //! Classifies the errors of Google Cloud Storage and Azure Blob Storage.
 
 use crate::error::ErrorMessage;
-use crate::remote::attempt::{Cause, FailedAttempt, NO_BUCKET, chain, classify_status, find};
+use crate::remote::attempt::{
+    Cause, FailedAttempt, NO_BUCKET, chain, classify_status, classify_unsent, find,
+};
 
 pub(super) const HIERARCHICAL_NAMESPACE: &str = "the storage account has a hierarchical namespace, whose listings are not in the order of the keys; use an account without one";
 
@@ -28,7 +30,7 @@ impl RequestFailure {
         match (&self.outcome, self.is_for_credentials) {
             // Azure's token service answers 404 and 410 while it is updated.
             (Outcome::Refused { status: 400..=403 | 405..=407, .. }, true) => (Cause::Denied, false),
-            (_, true) | (Outcome::NotSent, false) => (Cause::Unavailable, false),
+            (_, true) | (Outcome::NotSent, false) => classify_unsent(&self.message),
             (Outcome::HierarchicalNamespace, false) => (Cause::Misconfigured(HIERARCHICAL_NAMESPACE), false),
             (Outcome::NoResponse, false) => (Cause::Unavailable, true),
             (Outcome::Refused { status, code }, false) => classify_response(*status, code),
@@ -44,11 +46,10 @@ fn classify_response(status: u16, code: &str) -> (Cause, bool) {
         // Azure also uses these statuses for leases and retention policies, which are no conditions of ours.
         (412, code) if code.starts_with("Lease") => Cause::Denied,
         (409, code) if code.starts_with("BlobImmutable") => Cause::Denied,
-        (400, "ExpiredToken" | "TokenRefreshRequired") => Cause::Denied,
         // A concurrent change was in progress, or the body was not received completely or correctly.
         (409, "Conflict" | "OperationAborted")
         | (400, "BadDigest" | "CrcMismatch" | "IncompleteBody" | "RequestTimeout") => Cause::Unavailable,
-        _ => return classify_status(status),
+        _ => return classify_status(status, code),
     };
     (cause, false)
 }

@@ -14,6 +14,7 @@ use carnax_platform::private_folder;
 use super::incoming::{Incoming, clean};
 use super::version_of;
 use crate::error::{ErrorMessage, ObjectStoreError};
+use crate::failure_cause::FailureCause;
 use crate::key::check_key;
 use crate::verb::Verb;
 use crate::version::Version;
@@ -264,6 +265,9 @@ fn failed_write(verb: Verb, key: &str, error: io::Error) -> ObjectStoreError {
         }
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             ObjectStoreError::denied(verb, key, Arc::new(error) as Arc<_>)
+        }
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            ObjectStoreError::diagnosed(FailureCause::Full, verb, key, Arc::new(error) as Arc<_>)
         }
         io::ErrorKind::Unsupported => ObjectStoreError::Misconfigured {
             detail: "file system of the folder does not support hard links".to_owned(),

@@ -3,9 +3,11 @@
 use std::error::Error;
 use std::fmt;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{ErrorMessage, ObjectStoreError, SharedError};
+use crate::failure_cause::FailureCause;
 use crate::verb::Verb;
 
 pub(crate) const NO_BUCKET: &str = "bucket does not exist";
@@ -30,6 +32,7 @@ pub(crate) enum Cause {
     /// The range starts after the end of the object.
     RangeNotSatisfiable,
     Denied,
+    Diagnosed(FailureCause),
     /// Wrong bucket or endpoint.
     Misconfigured(&'static str),
     /// The response was valid, and results in this error.
@@ -63,7 +66,10 @@ impl FailedAttempt {
     }
 
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self.cause, Cause::Throttled | Cause::Unavailable)
+        matches!(
+            self.cause,
+            Cause::Throttled | Cause::Unavailable | Cause::Diagnosed(FailureCause::MissingPathStyle)
+        )
     }
 
     pub(crate) fn is_throttled(&self) -> bool {
@@ -73,9 +79,17 @@ impl FailedAttempt {
     /// The error for the caller, unless the operation handles the cause itself.
     pub(crate) fn into_error(self, verb: Verb, key: &str, maybe_applied: bool) -> ObjectStoreError {
         let Self { cause, source, .. } = self;
+        let is_unknown = maybe_applied && verb.writes();
         match cause {
             Cause::Final(error) => error,
-            _ if maybe_applied && verb.writes() => ObjectStoreError::outcome_unknown(verb, key, source),
+            Cause::Diagnosed(cause) => {
+                let error = ObjectStoreError::diagnosed(cause, verb, key, source);
+                match is_unknown {
+                    true => ObjectStoreError::outcome_unknown(verb, key, Arc::new(error) as SharedError),
+                    false => error,
+                }
+            }
+            _ if is_unknown => ObjectStoreError::outcome_unknown(verb, key, source),
             Cause::Throttled => ObjectStoreError::throttled(verb, key, source),
             Cause::Unavailable | Cause::ConditionFailed | Cause::RangeNotSatisfiable => {
                 ObjectStoreError::unavailable(verb, key, source)
@@ -105,7 +119,11 @@ impl From<ObjectStoreError> for FailedAttempt {
 }
 
 /// The cause of an error response that the service does not define more exactly, and whether a write may have been applied.
-pub(crate) fn classify_status(status: u16) -> (Cause, bool) {
+pub(crate) fn classify_status(status: u16, code: &str) -> (Cause, bool) {
+    if let Some(cause) = FailureCause::from_response(status, code) {
+        return (Cause::Diagnosed(cause), false);
+    }
+
     match status {
         401 | 403 => (Cause::Denied, false),
         404 => (Cause::NotFound, false),
@@ -123,6 +141,11 @@ pub(crate) fn classify_status(status: u16) -> (Cause, bool) {
         500..=599 => (Cause::Unavailable, true),
         _ => (Cause::Misconfigured("server rejected the request"), false),
     }
+}
+
+/// The cause of a request that was not sent, by the text of its error.
+pub(crate) fn classify_unsent(message: &str) -> (Cause, bool) {
+    (FailureCause::from_connect_error(message).map_or(Cause::Unavailable, Cause::Diagnosed), false)
 }
 
 /// Whether an error of the HTTP client occurred before the request was sent.

@@ -84,7 +84,13 @@ impl S3Settings {
     }
 }
 
-pub(super) async fn client(settings: &S3Settings, counter: &Arc<RequestCounter>) -> Client {
+/// A client, and what its errors do not show.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    pub(super) may_need_path_style: bool,
+}
+
+pub(super) async fn connect(settings: &S3Settings, counter: &Arc<RequestCounter>) -> Connection {
     let http = outbound::client(IDLE_CONNECTIONS_MAX);
     let (inner, counter) = (http.clone(), Arc::clone(counter));
     let counted = http_client_fn(move |settings, components| {
@@ -105,7 +111,12 @@ pub(super) async fn client(settings: &S3Settings, counter: &Arc<RequestCounter>)
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
         .build();
-    Client::from_conf(config)
+
+    let has_endpoint = shared.endpoint_url().is_some() || std::env::var_os("AWS_ENDPOINT_URL_S3").is_some();
+    Connection {
+        client: Client::from_conf(config),
+        may_need_path_style: has_endpoint && !settings.path_style,
+    }
 }
 
 async fn environment(http: SharedHttpClient, overrides: Overrides) -> SdkConfig {

@@ -8,7 +8,7 @@ use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 
 use crate::error::ErrorMessage;
 use crate::remote::attempt::{
-    Cause, FailedAttempt, NO_BUCKET, chain, classify_status, find, is_connect_error,
+    Cause, FailedAttempt, NO_BUCKET, chain, classify_status, classify_unsent, find, is_connect_error,
 };
 
 impl<E> From<SdkError<E, HttpResponse>> for FailedAttempt
@@ -53,11 +53,10 @@ fn classify_response(status: u16, code: &str) -> (Cause, bool) {
         | (400, "RequestTimeout" | "BadDigest" | "XAmzContentSHA256Mismatch" | "IncompleteBody") => {
             Cause::Unavailable
         }
-        (400, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired") => Cause::Denied,
         (300..=399, _) | (400, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
             Cause::Misconfigured("bucket is in another region, set AWS_REGION")
         }
-        _ => return classify_status(status),
+        _ => return classify_status(status, code),
     };
     (cause, false)
 }
@@ -74,5 +73,10 @@ fn classify_transport_error<E: Error + 'static>(error: &SdkError<E, HttpResponse
     if let SdkError::ConstructionFailure(_) = error {
         return (Cause::Misconfigured("request could not be created"), false);
     }
-    (Cause::Unavailable, !is_connect_error(error))
+    if is_connect_error(error) { classify_unsent(&chain(error)) } else { (Cause::Unavailable, true) }
+}
+
+/// Whether the name of the host was not resolved. The HTTP client has no type for this error.
+pub(super) fn is_lookup_failure(failed: &FailedAttempt) -> bool {
+    matches!(failed.cause, Cause::Unavailable) && failed.to_string().contains("(Connect): dns error")
 }

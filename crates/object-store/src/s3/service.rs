@@ -10,7 +10,9 @@ use carnax_core::offset::ByteRange;
 use md5::{Digest, Md5};
 
 use super::bucket::Bucket;
+use super::errors::is_lookup_failure;
 use crate::error::ErrorMessage;
+use crate::failure_cause::FailureCause;
 use crate::payload::{CRC32C_METADATA, Payload};
 use crate::remote::attempt::{Cause, FailedAttempt};
 use crate::remote::body;
@@ -33,10 +35,19 @@ impl Service for Bucket {
         };
         // DigitalOcean Spaces and some versions of Ceph do not remove the quotes before they compare. Other servers could ignore a tag
         // without quotes, so only those get one that have refused the current version.
-        match self.head(key).await?.version == *expected {
-            true => self.put_with_any_checksum(key, payload, Some(expected.as_str().trim_matches('"'))).await,
-            false => result,
+        if self.head(key).await?.version != *expected {
+            return result;
         }
+        let mut result =
+            self.put_with_any_checksum(key, payload, Some(expected.as_str().trim_matches('"'))).await;
+
+        // Ceph 16 refuses every tag if the bucket has versioning. The caller would take that for another writer.
+        if let Err(failed @ FailedAttempt { cause: Cause::ConditionFailed, .. }) = &mut result
+            && self.head(key).await?.version == *expected
+        {
+            failed.cause = Cause::Diagnosed(FailureCause::BrokenConditions);
+        }
+        result
     }
 
     async fn get(
@@ -97,6 +108,12 @@ impl Service for Bucket {
             // The caller lacks the permission, or the server lacks the request.
             Err(failed) if !failed.is_transient() => Ok(None),
             rules => rules.map(Some),
+        }
+    }
+
+    fn review(&self, failed: &mut FailedAttempt) {
+        if self.may_need_path_style && is_lookup_failure(failed) {
+            failed.cause = Cause::Diagnosed(FailureCause::MissingPathStyle);
         }
     }
 

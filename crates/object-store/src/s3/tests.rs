@@ -10,6 +10,7 @@ use futures::future::join_all;
 
 use super::*;
 use crate::contract::{self, Extent};
+use crate::failure_cause::FailureCause;
 use crate::payload::Payload;
 use crate::store::{GetRange, ObjectStore};
 
@@ -206,7 +207,10 @@ async fn configuration_errors_are_not_retried() {
 
     let wrong_key = S3Settings::fixed(&server.endpoint(), ACCESS_KEY, "wrong");
     let denied = S3Store::open(BUCKET, "", wrong_key).await.put_if_absent("k", payload("x")).await;
-    assert!(matches!(denied, Err(ObjectStoreError::Denied { .. })), "{denied:?}");
+    assert!(
+        matches!(denied, Err(ObjectStoreError::Diagnosed { cause: FailureCause::InvalidKeys, .. })),
+        "{denied:?}"
+    );
     // A denial can have many reasons, such as a wrong clock: the message contains that of the server, once.
     server.script(Operation::Put, [Fault::Deny]);
     let denied =

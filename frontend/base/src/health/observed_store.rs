@@ -250,6 +250,7 @@ fn is_outage(error: &ObjectStoreError) -> bool {
         ObjectStoreError::Unavailable { .. }
             | ObjectStoreError::OutcomeUnknown { .. }
             | ObjectStoreError::Denied { .. }
+            | ObjectStoreError::Diagnosed { .. }
             | ObjectStoreError::Misconfigured { .. }
     )
 }

@@ -11,6 +11,7 @@ use carnax_frontend_base::health::Status;
 use carnax_frontend_base::metadata_client::floor_refusal;
 use carnax_frontend_log::append::draining;
 use carnax_frontend_services::Services;
+use carnax_object_store::FailureCause;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -20,6 +21,9 @@ use crate::problem::Failure;
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Health {
     status: &'static str,
+    /// Why the object store fails, if that is known, such as `full`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'static str>,
 }
 
 /// Reports that the process is running.
@@ -29,7 +33,7 @@ pub(crate) async fn health() -> Json<Health> {
 }
 
 pub(crate) fn alive() -> Json<Health> {
-    Json(Health { status: "alive" })
+    Json(Health { status: "alive", cause: None })
 }
 
 /// Reports whether the frontend can serve requests, or the reason why not.
@@ -69,8 +73,11 @@ pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<J
     if cluster::health::is_fenced(&services.client).await {
         return Err(Failure(Problem::because(Reason::ClusterFenced).described()));
     }
-    let is_degraded = services.health.get(Status::store_lost).is_some();
-    Ok(Json(Health { status: if is_degraded { "degraded" } else { "ready" } }))
+
+    let outage = services.health.get(Status::store_lost);
+    let status = if outage.is_some() { "degraded" } else { "ready" };
+    let cause = outage.and_then(|problem| FailureCause::find_in(&problem.detail));
+    Ok(Json(Health { status, cause: cause.map(FailureCause::as_str) }))
 }
 
 /// Returns metrics in the Prometheus text format.

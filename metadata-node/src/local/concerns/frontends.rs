@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_rpc::concern::{Concern, Kind, ReportClockOffset};
-use carnax_rpc::outcome::{ERROR_CHARS_MAX, FrontendOutcomes};
+use carnax_rpc::outcome::FrontendOutcomes;
 
 use super::clocks::of_clock;
+use super::store_concern;
 use super::watch::LISTED_MAX;
 
 /// By kind and name of the frontend, with the monotonic time of the last report. A concern ends when its reports do.
@@ -24,10 +25,7 @@ impl FrontendConcerns {
     pub(crate) fn note_store(&mut self, report: &FrontendOutcomes, now: Duration) {
         let Some(outage) = &report.store_outage else { return };
         let frontend = shortened(&report.frontend, limits::ADDRESS_BYTES_MAX);
-        let problem = format!("frontend {frontend} cannot use the object store");
-        let remedy = "check its network, its credentials, the policies of the bucket and its key, and the load of the store";
-        let cause = Some(shortened(outage, ERROR_CHARS_MAX));
-        let concern = Concern { cause, ..Concern::new(Kind::ObjectStore, problem, remedy) };
+        let concern = store_concern(&format!("frontend {frontend} cannot use the object store"), outage);
         self.note(Kind::ObjectStore, frontend, concern, now);
     }
 

@@ -6,7 +6,7 @@ use carnax_core::id::Incarnation;
 use carnax_core::problem::Problem;
 use carnax_core::segment::Footer;
 use carnax_core::time::Timestamp;
-use carnax_object_store::{Fault, FaultStore, MemoryStore};
+use carnax_object_store::{FailureCause, Fault, FaultStore, MemoryStore};
 use carnax_platform::entropy::SystemEntropy;
 
 use super::*;
@@ -107,6 +107,22 @@ async fn denied_reads_are_an_outage_although_other_requests_are_answered() {
     store.get("missing", RANGE).await.unwrap_err();
     assert_eq!(check(&store).await, Some(Ok(())), "only the probe reads an object");
     assert_eq!(check(&store).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_store_is_reported_but_causes_no_withdrawal() {
+    let (store, faults) = start().await;
+    faults.refuse(&[Verb::PutIfAbsent], FailureCause::Full);
+    upload(&store).await.unwrap_err();
+    let reason = check(&store).await.unwrap().unwrap_err();
+    assert!(reason.starts_with("object store is full"), "{reason}");
+
+    store.health.update(|status| {
+        status.store = Some(Problem::new(ErrorCode::ObjectStoreUnavailable, reason));
+        status.others_work = true;
+    });
+    assert_eq!(store.health.get(Status::withdrawn), None);
+    store.get(INCARNATION, RANGE).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
