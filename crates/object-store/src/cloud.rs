@@ -12,6 +12,7 @@ mod http;
 #[cfg(test)]
 mod tests;
 
+use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -27,6 +28,7 @@ use crate::error::ObjectStoreError;
 use crate::key::{KeyPrefix, check_key};
 use crate::payload::{CRC32C_METADATA, Payload};
 use crate::remote::attempt::{Cause, FailedAttempt};
+use crate::remote::reloadable::Reloadable;
 use crate::remote::service::{ListRequest, Listed, Service};
 use crate::remote::{RemoteStore, RequestLimits, body};
 use crate::requests::RequestCounter;
@@ -47,17 +49,44 @@ pub(crate) fn open(
 ) -> Result<RemoteStore, ObjectStoreError> {
     let requests = Arc::<RequestCounter>::default();
     let client = connect::client(cloud, bucket, variables, &requests)?;
-    Ok(RemoteStore::new(Arc::new(Bucket { cloud, client, prefix: KeyPrefix::new(prefix) }), limits, requests))
+    let bucket = Bucket {
+        cloud,
+        name: bucket.to_owned(),
+        prefix: KeyPrefix::new(prefix),
+        client: Reloadable::new(client),
+        variables: variables.to_vec(),
+        requests: Arc::clone(&requests),
+    };
+    Ok(RemoteStore::new(Arc::new(bucket), limits, requests))
 }
 
-#[derive(Debug)]
 struct Bucket {
     cloud: Cloud,
-    client: Box<dyn Client>,
+    name: String,
     prefix: KeyPrefix,
+    client: Reloadable<Arc<dyn Client>>,
+    /// They contain secrets.
+    variables: Vec<(String, String)>,
+    requests: Arc<RequestCounter>,
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bucket").field("cloud", &self.cloud).field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 impl Bucket {
+    fn client(&self) -> Arc<dyn Client> {
+        if self.client.take_reload() {
+            match connect::client(self.cloud, &self.name, &self.variables, &self.requests) {
+                Ok(client) => self.client.set(client),
+                Err(error) => carnax_platform::log_repeated!(warn, %error, "failed to reload credentials"),
+            }
+        }
+        self.client.get()
+    }
+
     fn path(&self, key: &str) -> Result<Path, ObjectStoreError> {
         Path::parse(self.prefix.join(key)).map_err(|_| ObjectStoreError::invalid(key, "key is not a path"))
     }
@@ -71,7 +100,7 @@ impl Bucket {
     }
 
     async fn request(&self, key: &str, options: GetOptions) -> Result<(GetResult, Version), FailedAttempt> {
-        let response = self.client.get_opts(&self.path(key)?, options).await?;
+        let response = self.client().get_opts(&self.path(key)?, options).await?;
         let version = self.version(response.meta.e_tag.as_deref(), response.meta.version.as_deref())?;
         Ok((response, version))
     }
@@ -104,7 +133,7 @@ impl Service for Bucket {
             options.extensions.insert(http::GoogleCrc32c(payload.crc32c()));
         }
         let content = JoinedChunks::unlimited(payload.chunks()).collect();
-        let mut failed = match self.client.put_opts(&self.path(key)?, content, options).await {
+        let mut failed = match self.client().put_opts(&self.path(key)?, content, options).await {
             Ok(written) => return self.version(written.e_tag.as_deref(), written.version.as_deref()),
             Err(error) => FailedAttempt::from(error),
         };
@@ -153,7 +182,7 @@ impl Service for Bucket {
             page_token: token.map(str::to_owned),
             ..PaginatedListOptions::default()
         };
-        let page = self.client.list_paginated(Some(&self.prefix.join(prefix)), options).await?;
+        let page = self.client().list_paginated(Some(&self.prefix.join(prefix)), options).await?;
         let mut objects = Vec::new();
         // The library omits the blob whose name is the prefix itself.
         if self.cloud == Cloud::Azure && token.is_none() && prefix > start_after && check_key(prefix).is_ok()
@@ -179,6 +208,10 @@ impl Service for Bucket {
         })
     }
 
+    fn review(&self, failed: &mut FailedAttempt) {
+        self.client.note(failed);
+    }
+
     fn delete_keys_max(&self) -> usize {
         match self.cloud {
             // Each key is a request, and only ten of a batch run at a time.
@@ -190,7 +223,7 @@ impl Service for Bucket {
     async fn delete<'k>(&self, keys: &[&'k str]) -> Result<Vec<(&'k str, FailedAttempt)>, FailedAttempt> {
         let paths: Vec<Path> = keys.iter().map(|key| self.path(key)).collect::<Result<_, _>>()?;
         let mut results: Vec<_> =
-            self.client.delete_stream(futures::stream::iter(paths).map(Ok).boxed()).collect().await;
+            self.client().delete_stream(futures::stream::iter(paths).map(Ok).boxed()).collect().await;
         if results.len() != keys.len() {
             let error = results.pop().and_then(Result::err);
             return Err(error.map_or_else(

@@ -13,6 +13,7 @@ mod hedge;
 mod lifecycle;
 mod race;
 mod read;
+pub(crate) mod reloadable;
 mod retry;
 pub(crate) mod service;
 mod write;

@@ -4,6 +4,8 @@ mod bucket;
 #[cfg(test)]
 mod cause_tests;
 mod connect;
+mod credentials;
+mod environment;
 mod errors;
 mod lifecycle;
 mod put;
@@ -20,8 +22,8 @@ use crate::requests::RequestCounter;
 use crate::verb::Verb;
 use crate::version::NoncurrentVersions;
 use bucket::Bucket;
-pub(crate) use connect::Overrides;
 pub use connect::S3Settings;
+pub(crate) use environment::Overrides;
 
 /// Stores objects in a bucket, with an optional key prefix.
 ///

@@ -28,7 +28,7 @@ pub(super) fn client(
     bucket: &str,
     variables: &[(String, String)],
     counter: &Arc<RequestCounter>,
-) -> Result<Box<dyn Client>, ObjectStoreError> {
+) -> Result<Arc<dyn Client>, ObjectStoreError> {
     let connector = outbound::connector(IDLE_CONNECTIONS_MAX);
     let counting = CountingConnector { inner: connector.clone(), counter: Arc::clone(counter) };
     let for_objects = Sender { connector: SharedHttpConnector::new(counting), is_for_credentials: false };
@@ -50,7 +50,7 @@ pub(super) fn client(
             let first =
                 builder.clone().with_http_connector(for_credentials).build().map_err(misconfigured)?;
             let builder = builder.with_credentials(Arc::clone(first.credentials()));
-            Ok(Box::new(builder.with_http_connector(for_objects).build().map_err(misconfigured)?))
+            Ok(Arc::new(builder.with_http_connector(for_objects).build().map_err(misconfigured)?))
         }
         Cloud::Azure => {
             let variables = azure_variables(variables)?;
@@ -60,7 +60,7 @@ pub(super) fn client(
             let first =
                 builder.clone().with_http_connector(for_credentials).build().map_err(misconfigured)?;
             let builder = builder.with_credentials(Arc::clone(first.credentials()));
-            Ok(Box::new(builder.with_http_connector(for_objects).build().map_err(misconfigured)?))
+            Ok(Arc::new(builder.with_http_connector(for_objects).build().map_err(misconfigured)?))
         }
     }
 }

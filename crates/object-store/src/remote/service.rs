@@ -40,8 +40,8 @@ pub(crate) trait Service: fmt::Debug + Send + Sync {
     /// Describes each lifecycle rule that deletes or archives current objects; `None` if only the headers of objects show them.
     async fn harmful_rules(&self) -> Result<Option<Vec<String>>, FailedAttempt>;
 
-    /// Sees each failed attempt, and may name its cause more exactly.
-    fn review(&self, _failed: &mut FailedAttempt) {}
+    /// Sees each failed attempt, to reload its credentials or to name the cause more exactly.
+    fn review(&self, failed: &mut FailedAttempt);
 
     /// The maximum number of keys for [`delete`](Self::delete).
     fn delete_keys_max(&self) -> usize;

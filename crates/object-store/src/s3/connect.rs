@@ -14,13 +14,11 @@ use aws_sdk_s3::config::{RequestChecksumCalculation, ResponseChecksumValidation,
 use aws_smithy_runtime_api::client::http::{HttpClient, SharedHttpConnector, http_client_fn};
 use carnax_platform::outbound::{self, CONNECT_TIME_MAX};
 
-use crate::error::ObjectStoreError;
+use super::credentials::ReloadingCache;
+use super::environment::{Overrides, REGION_DEFAULT, environment};
 use crate::remote::count::CountingConnector;
 use crate::remote::{IDLE_CONNECTIONS_MAX, RequestLimits};
 use crate::requests::RequestCounter;
-
-/// Other servers than Amazon S3 usually accept this region in signatures.
-const REGION_DEFAULT: &str = "us-east-1";
 
 /// Connection and retry settings of an [`S3Store`](super::S3Store).
 #[derive(Debug, Clone)]
@@ -36,33 +34,6 @@ pub struct S3Settings {
     /// Endpoint and credentials that replace those of the environment.
     pub(crate) fixed: Option<(String, Credentials)>,
     pub(crate) overrides: Overrides,
-}
-
-/// The values that replace single ones of the environment.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Overrides {
-    endpoint: Option<String>,
-    region: Option<Region>,
-    credentials: Option<Credentials>,
-}
-
-impl Overrides {
-    pub(crate) fn of(variables: &[(String, String)]) -> Result<Self, ObjectStoreError> {
-        let get = |name: &str| variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.clone());
-        let credentials = match (get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY")) {
-            (Some(id), Some(secret)) => {
-                Some(Credentials::new(id, secret, get("AWS_SESSION_TOKEN"), None, "prefixed"))
-            }
-            (None, None) => None,
-            _ => {
-                let detail = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY need the same prefix".to_owned();
-                return Err(ObjectStoreError::Misconfigured { detail, source: None });
-            }
-        };
-        let endpoint = get("AWS_ENDPOINT_URL_S3").or_else(|| get("AWS_ENDPOINT_URL"));
-        let region = get("AWS_REGION").or_else(|| get("AWS_DEFAULT_REGION")).map(Region::new);
-        Ok(Self { endpoint, region, credentials })
-    }
 }
 
 impl Default for S3Settings {
@@ -87,6 +58,8 @@ impl S3Settings {
 /// A client, and what its errors do not show.
 pub(super) struct Connection {
     pub(super) client: Client,
+    /// `None` if the credentials are not those of the environment.
+    pub(super) credentials: Option<ReloadingCache>,
     pub(super) may_need_path_style: bool,
 }
 
@@ -98,10 +71,18 @@ pub(super) async fn connect(settings: &S3Settings, counter: &Arc<RequestCounter>
         SharedHttpConnector::new(CountingConnector { inner, counter: Arc::clone(&counter) })
     });
     let shared = match &settings.fixed {
-        Some((endpoint, credentials)) => fixed(http, endpoint, credentials.clone()),
-        None => environment(http, settings.overrides.clone()).await,
+        Some((endpoint, credentials)) => fixed(http.clone(), endpoint, credentials.clone()),
+        None => environment(http.clone(), settings.overrides.clone()).await,
     };
-    let config = aws_sdk_s3::config::Builder::from(&shared)
+
+    let mut builder = aws_sdk_s3::config::Builder::from(&shared);
+    let is_fixed = settings.fixed.is_some() || settings.overrides.credentials.is_some();
+    let credentials = (!is_fixed).then(|| ReloadingCache::new(http, settings.overrides.clone(), &shared));
+    if let Some(cache) = &credentials {
+        builder.set_identity_cache(cache.clone());
+    }
+
+    let config = builder
         .http_client(counted)
         .force_path_style(settings.path_style)
         .retry_config(RetryConfig::disabled())
@@ -115,25 +96,8 @@ pub(super) async fn connect(settings: &S3Settings, counter: &Arc<RequestCounter>
     let has_endpoint = shared.endpoint_url().is_some() || std::env::var_os("AWS_ENDPOINT_URL_S3").is_some();
     Connection {
         client: Client::from_conf(config),
+        credentials,
         may_need_path_style: has_endpoint && !settings.path_style,
-    }
-}
-
-async fn environment(http: SharedHttpClient, overrides: Overrides) -> SdkConfig {
-    let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(http);
-    if let Some(endpoint) = overrides.endpoint {
-        loader = loader.endpoint_url(endpoint);
-    }
-    if let Some(region) = overrides.region {
-        loader = loader.region(region);
-    }
-    if let Some(credentials) = overrides.credentials {
-        loader = loader.credentials_provider(credentials);
-    }
-    let found = loader.load().await;
-    match found.region() {
-        Some(_) => found,
-        None => found.into_builder().region(Region::from_static(REGION_DEFAULT)).build(),
     }
 }
 

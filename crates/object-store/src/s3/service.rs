@@ -112,6 +112,9 @@ impl Service for Bucket {
     }
 
     fn review(&self, failed: &mut FailedAttempt) {
+        if let Some(credentials) = &self.credentials {
+            credentials.note(failed);
+        }
         if self.may_need_path_style && is_lookup_failure(failed) {
             failed.cause = Cause::Diagnosed(FailureCause::MissingPathStyle);
         }

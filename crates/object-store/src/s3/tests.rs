@@ -260,7 +260,7 @@ async fn an_idle_store_sends_nothing() {
 }
 
 #[tokio::test]
-async fn endpoint_and_credentials_are_read_from_the_environment() {
+async fn the_environment_has_the_endpoint_and_keys_which_are_read_again_after_a_denial() {
     let server = S3TestServer::start().await;
     let home = tempfile::tempdir().expect("a folder");
     let output = tokio::process::Command::new(std::env::current_exe().expect("the path of the test binary"))
@@ -268,8 +268,7 @@ async fn endpoint_and_credentials_are_read_from_the_environment() {
         .env_clear()
         .env("HOME", home.path())
         .env("AWS_ENDPOINT_URL_S3", server.endpoint())
-        .env("AWS_ACCESS_KEY_ID", ACCESS_KEY)
-        .env("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
+        .env("AWS_SHARED_CREDENTIALS_FILE", home.path().join("keys"))
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .kill_on_drop(true)
         .output()
@@ -282,10 +281,20 @@ async fn endpoint_and_credentials_are_read_from_the_environment() {
 #[tokio::test]
 #[ignore = "started by another test with its own environment"]
 async fn child_that_reads_its_environment() {
+    let file = std::env::var("AWS_SHARED_CREDENTIALS_FILE").expect("the parent sets it");
+    let write_keys = |secret| {
+        let profile = format!("[default]\naws_access_key_id={ACCESS_KEY}\naws_secret_access_key={secret}\n");
+        std::fs::write(&file, profile).expect("the folder is writable");
+    };
+    write_keys("former");
+
     let url = format!("s3://{BUCKET}/from/environment").parse().expect("a URL");
     let settings = crate::ObjectStoreSettings { s3_path_style: true, s3_hedging: false };
     let store = crate::open(&url, &settings).await.expect("opening sends no request");
-    store.put_if_absent("k", payload("x")).await.expect("endpoint and credentials are in the environment");
+    store.head("k").await.expect_err("the secret is wrong");
+
+    write_keys(SECRET_KEY);
+    store.put_if_absent("k", payload("x")).await.expect("the file is read again");
 }
 
 #[tokio::test]
