@@ -56,6 +56,15 @@ impl S3Store {
         outcome.into_result(Verb::Get, &self.bucket.name)
     }
 
+    /// Reads the days for which the default Object Lock of the bucket keeps each object, whatever its lifecycle rules say.
+    ///
+    /// # Errors
+    /// `Denied` without the permission `s3:GetBucketObjectLockConfiguration`; any other error if the server does not have this setting.
+    pub async fn lock_days(&self) -> Result<Option<i32>, ObjectStoreError> {
+        let outcome = self.remote.with_retries(0, || self.bucket.lock_days()).await;
+        outcome.into_result(Verb::Get, &self.bucket.name)
+    }
+
     /// Describes each lifecycle rule that deletes current objects of this store, or moves them where they cannot be read.
     ///
     /// # Errors

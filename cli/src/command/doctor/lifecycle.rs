@@ -51,9 +51,7 @@ async fn check_rules(store: &S3Store, findings: &mut Findings<'_>) -> anyhow::Re
 async fn check_versions(store: &S3Store, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     match timeout(READY_TIMEOUT_MAX, store.noncurrent_versions()).await {
         Ok(Ok(NoncurrentVersions::None)) => findings.pass(VERSIONS, "are not kept: the bucket has no versioning"),
-        Ok(Ok(NoncurrentVersions::ExpireAfterDays(days))) => {
-            findings.pass(VERSIONS, &format!("are kept as noncurrent versions for {}", counted(days, "day")))
-        }
+        Ok(Ok(NoncurrentVersions::ExpireAfterDays(days))) => check_lock(store, days, findings).await,
         Ok(Ok(NoncurrentVersions::KeptForever)) => findings.warn(
             VERSIONS,
             "stay readable and are billed indefinitely: the bucket has versioning, but noncurrent versions do not expire",
@@ -62,5 +60,23 @@ async fn check_versions(store: &S3Store, findings: &mut Findings<'_>) -> anyhow:
         Ok(Err(_)) | Err(_) => {
             findings.skip(VERSIONS, "versioning and lifecycle rules are not readable, which Carnax does not need")
         }
+    }
+}
+
+/// A lifecycle rule cannot delete a locked version.
+async fn check_lock(store: &S3Store, rule_days: i32, findings: &mut Findings<'_>) -> anyhow::Result<()> {
+    let kept = format!("are kept as noncurrent versions for {}", counted(rule_days, "day"));
+    match timeout(READY_TIMEOUT_MAX, store.lock_days()).await {
+        Ok(Ok(Some(days))) if days > rule_days => findings.warn(
+            VERSIONS,
+            &format!(
+                "stay readable and are billed for {}: the bucket has an Object Lock",
+                counted(days, "day")
+            ),
+            "remove or shorten the default retention of the bucket, which also keeps erased records",
+        ),
+        Ok(Ok(_)) => findings.pass(VERSIONS, &kept),
+        Ok(Err(_)) | Err(_) => findings
+            .pass(VERSIONS, &format!("{kept}, unless the bucket has an Object Lock, which is not readable")),
     }
 }

@@ -27,6 +27,18 @@ impl Bucket {
         Ok(days.map_or(NoncurrentVersions::KeptForever, NoncurrentVersions::ExpireAfterDays))
     }
 
+    pub(super) async fn lock_days(&self) -> Result<Option<i32>, FailedAttempt> {
+        let lock = self.client.get_object_lock_configuration().bucket(&self.name).send().await;
+        let lock = match lock.map_err(FailedAttempt::from) {
+            Ok(lock) => lock.object_lock_configuration,
+            Err(failed) if matches!(failed.cause, Cause::NotFound) => None,
+            Err(failed) => return Err(failed),
+        };
+
+        let Some(retention) = lock.and_then(|lock| lock.rule?.default_retention) else { return Ok(None) };
+        Ok(retention.days().max(retention.years().map(|years| years.saturating_mul(365))))
+    }
+
     pub(super) async fn read_harmful_rules(&self) -> Result<Vec<String>, FailedAttempt> {
         let rules = self.enabled_rules().await?;
         let prefix = self.prefix.join("");
