@@ -131,6 +131,7 @@ fn doctor_continues_after_a_failure_and_gives_advice() {
     assert_eq!(state("metadata quorum"), (false, true));
     assert_eq!(state("object store"), (true, false));
     assert_eq!(state("conditional writes"), (true, false));
+    assert_eq!(state("large requests"), (true, false));
     assert_eq!(state("append and fetch"), (false, true));
 }
 
@@ -155,7 +156,7 @@ fn a_read_only_doctor_writes_nothing_and_reports_skipped_checks() {
     };
     let stdout = doctor(&store);
     assert!(stdout.contains("ok    object store: no cluster exists"), "{stdout}");
-    for skipped in ["conditional writes", "append and fetch", "clock"] {
+    for skipped in ["conditional writes", "large requests", "append and fetch", "clock"] {
         assert!(stdout.contains(&format!("skip  {skipped}: ")), "{skipped}: {stdout}");
     }
     let entries: Vec<_> = std::fs::read_dir(folder.path()).expect("folder is readable").flatten().collect();

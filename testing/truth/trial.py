@@ -140,7 +140,7 @@ class Trial:
         return [*(reason for page in self.views.consoles() for reason in page), *self.views.alert()]
 
     def complaints_of_commands(self) -> list[str]:
-        return [*self.views.status(), *self.views.doctor()]
+        return [*self.views.status(), *self.views.doctor("--quick")]
 
     def expect_green(self, when: str, complaints: list[str]) -> None:
         self.failures += [f"{when}: {shortened(complaint)}" for complaint in dict.fromkeys(complaints)]

@@ -6,25 +6,19 @@ mod lifecycle;
 mod production;
 mod report;
 mod secrets;
+mod store;
 mod tables;
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use bytes::Bytes;
 use carnax::admin::ClusterResponse;
 use carnax::{Client, Record, RequestError, Start, Timestamp};
-use carnax_core::cluster_document;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::NodeRole;
-use carnax_core::object_key::BOOTSTRAP;
 use carnax_frontend::{INVALID_FILE_NOTICE, PUBLIC_ISSUER_NOTICE};
-use carnax_object_store::{
-    GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, check_conditional_writes,
-};
-use carnax_platform::entropy::{Entropy, SystemEntropy};
+use carnax_object_store::ObjectStoreUrl;
 use clap::Args;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -59,7 +53,7 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 #[command(after_help = "Example: carnax doctor --object-store s3://bucket/prefix --read-only")]
 pub(crate) struct Doctor {
-    /// Include a check of this object store from this machine: s3://bucket/prefix, gs://…, az://… or file:///dir; writes and deletes 17 objects
+    /// Include a check of this object store from this machine: s3://bucket/prefix, gs://…, az://… or file:///dir; writes and deletes 19 objects, one of them with 129 MiB
     #[arg(long, env = "CARNAX_OBJECT_STORE", value_name = "URL")]
     object_store: Option<ObjectStoreUrl>,
     #[command(flatten)]
@@ -67,6 +61,9 @@ pub(crate) struct Doctor {
     /// Skip all writes: the append to a temporary topic and the writes to the object store
     #[arg(long)]
     read_only: bool,
+    /// Skip the large requests to the object store
+    #[arg(long)]
+    quick: bool,
     /// Include the production checklist, which needs an administrator's token
     #[arg(long)]
     production: bool,
@@ -148,7 +145,7 @@ impl Doctor {
             }
         }
         if let Some(url) = &self.object_store {
-            self.check_store(url, &mut findings).await?;
+            store::check(self, url, &mut findings).await?;
             lifecycle::check(self.s3, url, &mut findings).await?;
             let advice = "use the same object store for the frontends and this command";
             let advice = if cluster.is_ok() { advice } else { quorum_advice };
@@ -168,41 +165,6 @@ impl Doctor {
             production::check(global, &mut findings).await?;
         }
         findings.finish()
-    }
-
-    async fn check_store(&self, url: &ObjectStoreUrl, findings: &mut Findings<'_>) -> anyhow::Result<()> {
-        const STORE_CHECK: &str = "object store";
-        const CONDITIONAL_CHECK: &str = "conditional writes";
-        let advice =
-            "check the bucket, region, credentials and permissions (put, get, delete) on this machine";
-        let store = match self.open_store(url).await {
-            Ok(store) => store,
-            Err(error) => return findings.add(STORE_CHECK, Err(error), advice),
-        };
-        if self.read_only {
-            findings.add(STORE_CHECK, read_probe(&*store, url).await, advice)?;
-            return findings.skip(CONDITIONAL_CHECK, READ_ONLY);
-        }
-        let written = write_probe(&*store, url).await;
-        let writable = written.is_ok();
-        findings.add(STORE_CHECK, written, advice)?;
-        if !writable {
-            return Ok(());
-        }
-        let started = Instant::now();
-        let result = check_conditional_writes(&*store, SystemEntropy.next_u128()).await;
-        let detail = |()| format!("honored, checked in {} ms", started.elapsed().as_millis());
-        let advice =
-            "do not create a cluster in this object store (docs/operate/deployment.md, \"Object store\")";
-        findings.add(CONDITIONAL_CHECK, result.map(detail).map_err(Into::into), advice)
-    }
-
-    async fn open_store(&self, url: &ObjectStoreUrl) -> anyhow::Result<Arc<dyn ObjectStore>> {
-        // Opening a folder creates it.
-        if let (true, ObjectStoreUrl::Folder(path)) = (self.read_only, url) {
-            ensure!(path.is_dir(), "folder not found: {}", path.display());
-        }
-        Ok(self.s3.open(url).await?)
     }
 }
 
@@ -224,34 +186,6 @@ fn advice_for(error: &RequestError) -> Option<&'static str> {
 
 fn is_throttled(error: &RequestError) -> bool {
     error.is(ErrorCode::TooManyRequests)
-}
-
-/// Reads the bootstrap document, which every cluster has.
-async fn read_probe(store: &dyn ObjectStore, url: &ObjectStoreUrl) -> anyhow::Result<String> {
-    match store.get(BOOTSTRAP, GetRange::WholeUpTo(cluster_document::BYTES_MAX)).await {
-        Ok(_) => Ok(format!("read the bootstrap document of the cluster in {url}")),
-        Err(ObjectStoreError::NotFound { .. }) => Ok(format!("no cluster exists in {url}")),
-        Err(error) => Err(error).context("cannot get"),
-    }
-}
-
-/// Puts, gets and deletes a new object.
-async fn write_probe(store: &dyn ObjectStore, url: &ObjectStoreUrl) -> anyhow::Result<String> {
-    let key = format!("doctor/{}-{}", now().millis(), std::process::id());
-    let result = put_and_get(store, &key).await;
-    // The object is deleted even after a failure, because a failed put may have stored the object.
-    let deleted = store.delete_many(&[key]).await.into_iter().collect::<Result<Vec<_>, _>>();
-    result?;
-    deleted.context("cannot delete")?;
-    Ok(format!("put, got and deleted an object in {url}"))
-}
-
-async fn put_and_get(store: &dyn ObjectStore, key: &str) -> anyhow::Result<()> {
-    let probe = Bytes::from_static(PROBE.as_bytes());
-    store.put_if_absent(key, probe.clone().into()).await.context("cannot put")?;
-    let (bytes, _) = store.get(key, GetRange::WholeUpTo(1_000)).await.context("cannot get")?;
-    ensure!(bytes == probe, "the object that was read differs from the one that was written");
-    Ok(())
 }
 
 /// Waits while the cluster forms. Otherwise, some checks would run before its start and others after it.

@@ -8,9 +8,8 @@
 //! | [`MemoryStore`] | tests, simulation | memory of this process |
 //! | [`FaultStore`] | tests, simulation | another store, with scripted or random faults |
 //!
-//! [`open`] opens the store of an [`ObjectStoreUrl`]. The contract is documented at [`ObjectStore`]; all
-//! implementations pass the test suite in the module `contract` (feature `contract`). [`check_conditional_writes`]
-//! checks in about a second whether a server implements conditional writes correctly. [`Buffer`] reuses the memory of
+//! [`open`] opens the store of an [`ObjectStoreUrl`]. The contract is documented at [`ObjectStore`], and
+//! [`check_contract`] checks whether a server fulfills it. [`FailureCause`] names lasting failures. [`Buffer`] reuses the memory of
 //! large reads and uploads.
 //!
 //! Invariants: the crate has no knowledge of segments, topics or offsets. [`ObjectStore::put_if_absent`] never changes
@@ -23,9 +22,7 @@ mod address;
 mod buffer;
 mod buffer_body;
 mod cloud;
-mod conditional_writes;
-#[cfg(any(test, feature = "contract"))]
-pub mod contract;
+mod contract;
 mod date_header;
 mod error;
 mod expiration_header;
@@ -49,7 +46,7 @@ mod version;
 pub use address::address;
 pub use buffer::Buffer;
 pub use buffer_body::BufferBody;
-pub use conditional_writes::{ConditionalWriteError, check_conditional_writes};
+pub use contract::{CHECK_FOLDER, ContractError, ContractPart, check_contract};
 pub use error::{ObjectStoreError, SharedError};
 pub use failure_cause::FailureCause;
 pub use fault::{Failure, Fault, FaultRates, FaultStore};

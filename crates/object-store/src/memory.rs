@@ -192,7 +192,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_memory_store_fulfills_the_contract() {
-        crate::contract::check(Arc::new(MemoryStore::new())).await;
+        crate::contract::strict::check(Arc::new(MemoryStore::new())).await;
     }
 
     #[test]

@@ -19,8 +19,7 @@ use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::object_key;
 use carnax_core::time::Timestamp;
 use carnax_object_store::{
-    ConditionalWriteError, GetRange, ObjectStore, ObjectStoreError, Payload, Version,
-    check_conditional_writes,
+    ContractError, ContractPart, GetRange, ObjectStore, ObjectStoreError, Payload, Version, check_contract,
 };
 use carnax_platform::entropy::Entropy;
 pub(crate) use carnax_rpc::STANDBY_DISK;
@@ -65,7 +64,7 @@ pub enum BootstrapError {
     ObjectStore(#[from] ObjectStoreError),
     /// Two nodes could both create a cluster in this object store.
     #[error("cannot create a cluster in this object store")]
-    UnfitObjectStore(#[source] ConditionalWriteError),
+    UnfitObjectStore(#[source] ContractError),
     /// The bucket would lose the records of a new cluster.
     #[error("cannot create a cluster: {0}; {remedy}", remedy = HarmfulRules::REMEDY)]
     HarmfulRules(HarmfulRules),
@@ -176,9 +175,9 @@ pub(crate) async fn claim(
     if let Some(rules) = HarmfulRules::probe(store, seed).await? {
         return Err(BootstrapError::HarmfulRules(rules));
     }
-    match check_conditional_writes(store, seed).await {
+    match check_contract(store, ContractPart::Races, seed).await {
         Ok(()) => {}
-        Err(ConditionalWriteError::ObjectStore(error)) => return Err(error.into()),
+        Err(ContractError::ObjectStore(error)) => return Err(error.into()),
         Err(error) => return Err(BootstrapError::UnfitObjectStore(error)),
     }
     let bytes = Bytes::from(serde_json::to_vec(&wanted).expect("the document is plain data"));

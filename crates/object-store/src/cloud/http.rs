@@ -12,7 +12,7 @@ use object_store::client::{
 };
 
 use super::errors::{HIERARCHICAL_NAMESPACE, Outcome, RequestFailure};
-use crate::conditional_writes;
+use crate::contract;
 use crate::remote::attempt::{chain, is_connect_error};
 
 /// The largest error response that is read.
@@ -77,7 +77,7 @@ impl HttpService for Sender {
                 .headers_mut()
                 .insert("x-goog-hash", HeaderValue::try_from(hash).expect("base64 is a valid header value"));
         }
-        let is_check = request.uri().path().contains(conditional_writes::FOLDER);
+        let is_check = request.uri().path().contains(contract::CHECK_FOLDER);
         let request = request.map(SdkBody::from_body_1_x).try_into();
         let request = request.map_err(|error| self.failure(Outcome::NotSent, chain(&error)))?;
         let response = self.connector.call(request).await.map_err(|error| {

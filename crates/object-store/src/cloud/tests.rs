@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use carnax_s3_test_server::{BUCKET, Fault, GOOGLE_TOKEN, GoogleTestServer};
 
 use super::*;
-use crate::check_conditional_writes;
-use crate::contract::{self, Extent};
+use crate::contract::strict::{self, Extent};
+use crate::contract::{ContractPart, check_contract};
 use crate::store::ObjectStore;
 
 fn store(cloud: Cloud, bucket: &str, variables: &[(&str, &str)]) -> Arc<RemoteStore> {
@@ -38,13 +38,13 @@ fn free_port() -> u16 {
 #[tokio::test]
 async fn a_google_store_fulfills_the_contract() {
     let (_server, store) = google().await;
-    contract::check_to(store, Extent { rounds: 3, writers: 4, object_bytes_max: 1024 * 1024 }).await;
+    strict::check_to(store, Extent { rounds: 3, writers: 4, object_mib: 1 }).await;
 }
 
 #[tokio::test]
 async fn the_check_of_conditional_writes_passes_at_one_write_per_second() {
     let (_server, store) = google().await;
-    check_conditional_writes(&*store, 1).await.unwrap();
+    check_contract(&*store, ContractPart::Races, 1).await.unwrap();
     assert!(store.list("", "", 1).await.unwrap().objects.is_empty());
 }
 
@@ -133,7 +133,7 @@ async fn an_account_with_a_hierarchical_namespace_fails_the_check_and_stays_read
         }
     });
     let store = store(Cloud::Azure, "carnax", &[("AZURE_STORAGE_CONNECTION_STRING", account.as_str())]);
-    let key = format!("{}/a", crate::conditional_writes::FOLDER);
+    let key = format!("{}/a", crate::contract::CHECK_FOLDER);
     let error = store.get(&key, GetRange::WholeUpTo(1)).await.unwrap_err().to_string();
     assert!(error.contains("hierarchical namespace"), "{error}");
     assert_eq!(store.get("a", GetRange::WholeUpTo(1)).await.unwrap().0, "x");
@@ -167,8 +167,8 @@ mod external {
         let missing = store(Cloud::Azure, "other", &variables).head("a").await;
         assert!(matches!(missing, Err(ObjectStoreError::Misconfigured { .. })), "{missing:?}");
         let store = store(Cloud::Azure, "carnax", &variables);
-        check_conditional_writes(&*store, 1).await.unwrap();
-        contract::check_to(store, Extent { rounds: 10, writers: 4, ..Extent::default() }).await;
+        check_contract(&*store, ContractPart::Races, 1).await.unwrap();
+        strict::check_to(store, Extent { rounds: 10, writers: 4, ..Extent::default() }).await;
         assert!(azurite.wait().await.unwrap().success());
     }
 }

@@ -12,7 +12,7 @@ fn payload() -> Payload {
 #[tokio::test]
 async fn a_store_without_faults_fulfills_the_contract() {
     let store = Arc::new(FaultStore::new(MemoryStore::new()));
-    crate::contract::check(store.clone()).await;
+    crate::contract::strict::check(store.clone()).await;
     let before = store.calls_total();
     assert!(Verb::ALL.iter().all(|verb| store.calls(*verb) > 0));
     store.head("absent").await.expect_err("absent");

@@ -1,5 +1,5 @@
 use super::*;
-use crate::contract;
+use crate::contract::strict;
 
 async fn open(path: &Path) -> FolderStore {
     FolderStore::open(path).await.expect("the folder can be opened")
@@ -8,7 +8,7 @@ async fn open(path: &Path) -> FolderStore {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_folder_store_fulfills_the_contract() {
     let folder = tempfile::tempdir().expect("a folder");
-    contract::check(Arc::new(open(folder.path()).await)).await;
+    strict::check(Arc::new(open(folder.path()).await)).await;
     let left = fs::read_dir(folder.path().join(".carnax/incoming")).expect("our own folder").count();
     assert_eq!(left, 0, "no unpublished files remain");
 }

@@ -16,7 +16,7 @@ use super::RemoteStore;
 use crate::error::ObjectStoreError;
 use crate::store::RuleSample;
 use crate::verb::Verb;
-use crate::{conditional_writes, expiration_header};
+use crate::{contract, expiration_header};
 
 impl RemoteStore {
     /// Dropping the future can leave the object of a probe.
@@ -47,11 +47,11 @@ impl RemoteStore {
 
     async fn rule_of_probe(&self, seed: u128) -> Result<Option<String>, ObjectStoreError> {
         // A node with the narrowest permissions may delete in this folder.
-        let key = format!("{}/{seed:032x}-lifecycle", conditional_writes::FOLDER);
+        let key = format!("{}/{seed:032x}-lifecycle", contract::CHECK_FOLDER);
         self.create(&key, Bytes::from_static(b"probe").into()).await?;
         let rule = self.rule_of_object(&key).await;
 
-        conditional_writes::delete(self, &[key]).await;
+        contract::clean_up(self, &[key]).await;
         rule
     }
 

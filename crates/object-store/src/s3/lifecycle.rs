@@ -3,7 +3,7 @@
 use aws_sdk_s3::types::{ExpirationStatus, LifecycleRule, TransitionStorageClass};
 
 use super::bucket::Bucket;
-use crate::conditional_writes;
+use crate::contract;
 use crate::remote::attempt::{Cause, FailedAttempt};
 use crate::version::NoncurrentVersions;
 
@@ -92,10 +92,8 @@ impl<'a> Selection<'a> {
 
     /// Whether it can have an object that the store with this prefix needs.
     fn has_some(&self, prefix: &str) -> bool {
-        let is_within = self
-            .prefix
-            .strip_prefix(prefix)
-            .is_some_and(|rest| !rest.starts_with(conditional_writes::FOLDER));
+        let is_within =
+            self.prefix.strip_prefix(prefix).is_some_and(|rest| !rest.starts_with(contract::CHECK_FOLDER));
         (prefix.starts_with(self.prefix) || is_within) && !self.needs_tags
     }
 }

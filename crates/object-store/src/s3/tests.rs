@@ -9,7 +9,8 @@ use carnax_s3_test_server::{ACCESS_KEY, BUCKET, Fault, Latency, Operation, Quirk
 use futures::future::join_all;
 
 use super::*;
-use crate::contract::{self, Extent};
+use crate::contract::strict::{self, Extent};
+use crate::contract::{ContractPart, check_contract};
 use crate::failure_cause::FailureCause;
 use crate::payload::Payload;
 use crate::store::{GetRange, ObjectStore};
@@ -32,7 +33,7 @@ fn payload(text: &'static str) -> Payload {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_s3_store_fulfills_the_contract() {
     let server = S3TestServer::start().await;
-    contract::check(Arc::new(open(&server).await)).await;
+    strict::check(Arc::new(open(&server).await)).await;
     assert!(server.keys().iter().all(|key| key.starts_with("some/prefix/")));
 }
 
@@ -51,8 +52,8 @@ async fn an_s3_store_fulfills_the_contract_despite_failed_requests() {
         [Fault::SlowDown, Fault::None, Fault::Conflict, Fault::None, Fault::SlowDown],
     );
     let store = S3Store::open(BUCKET, "", settings(&server)).await;
-    let extent = Extent { rounds: 5, writers: 4, object_bytes_max: 1024 * 1024 };
-    contract::check_to(Arc::new(store), extent).await;
+    let extent = Extent { rounds: 5, writers: 4, object_mib: 1 };
+    strict::check_to(Arc::new(store), extent).await;
 }
 
 #[tokio::test]
@@ -61,8 +62,8 @@ async fn servers_with_the_quirks_of_other_providers_fulfill_the_contract() {
         let server = S3TestServer::start().await;
         server.imitate(quirk);
         let store = Arc::new(open(&server).await);
-        crate::check_conditional_writes(&*store, 1).await.expect("the conditions are atomic");
-        contract::check_to(store, Extent { rounds: 5, writers: 4, object_bytes_max: 1024 * 1024 }).await;
+        check_contract(&*store, ContractPart::Races, 1).await.expect("the conditions are atomic");
+        strict::check_to(store, Extent { rounds: 5, writers: 4, object_mib: 1 }).await;
     }
 }
 

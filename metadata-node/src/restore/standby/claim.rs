@@ -2,7 +2,7 @@
 
 use carnax_core::cluster_document::{FORMAT_VERSION, Former};
 use carnax_core::id::ClusterId;
-use carnax_object_store::{ConditionalWriteError, Version, check_conditional_writes};
+use carnax_object_store::{CHECK_FOLDER, ContractError, ContractPart, Version, check_contract};
 
 use super::document::{Document, Stage};
 use super::error::StandbyError;
@@ -164,7 +164,7 @@ async fn plan_take_over(
 async fn check_empty(bucket: &Bucket) -> Result<(), StandbyError> {
     // An interrupted check of conditional writes leaves its objects behind.
     let page = bucket.store.list("", "", 100).await?;
-    if page.objects.iter().all(|object| object.key.starts_with("conditional-write-check/")) {
+    if page.objects.iter().all(|object| object.key.starts_with(CHECK_FOLDER)) {
         return Ok(());
     }
     // Another follower may have started at the same time.
@@ -180,9 +180,9 @@ async fn check_store(standby: &Standby) -> Result<(), StandbyError> {
         return Err(StandbyError::HarmfulRules(rules));
     }
 
-    match check_conditional_writes(store, seed).await {
+    match check_contract(store, ContractPart::Races, seed).await {
         Ok(()) => Ok(()),
-        Err(ConditionalWriteError::ObjectStore(error)) => Err(error.into()),
+        Err(ContractError::ObjectStore(error)) => Err(error.into()),
         Err(error) => Err(StandbyError::Unfit(error)),
     }
 }

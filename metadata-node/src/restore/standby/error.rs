@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carnax_core::id::{ClusterId, LogIndex};
-use carnax_object_store::{ConditionalWriteError, ObjectStoreError};
+use carnax_object_store::{ContractError, ObjectStoreError};
 
 use crate::restore::{Named, RestoreError};
 use crate::startup::identity::IdentityError;
@@ -65,7 +65,7 @@ pub enum StandbyError {
     )]
     NotEmpty,
     #[error("cannot keep a standby in this object store")]
-    Unfit(#[source] ConditionalWriteError),
+    Unfit(#[source] ContractError),
     #[error("cannot keep a standby: {0}; {remedy}", remedy = HarmfulRules::REMEDY)]
     HarmfulRules(HarmfulRules),
     #[error(

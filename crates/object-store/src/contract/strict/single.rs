@@ -202,8 +202,9 @@ pub(super) async fn deleting_is_idempotent_and_returns_a_result_per_key(store: &
     assert!(store.delete_many(&[]).await.is_empty());
 }
 
-pub(super) async fn large_objects_are_complete(store: &dyn ObjectStore, size: usize) {
-    let key = "large/object";
+pub(super) async fn buffers_have_the_requested_size(store: &dyn ObjectStore) {
+    let key = "buffers/object";
+    let size: usize = 3 * 1024 * 1024;
     let mut bytes = vec![0; size];
     let mut value = 1_u32;
     for byte in &mut bytes {

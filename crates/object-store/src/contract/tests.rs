@@ -1,18 +1,21 @@
-//! Stores that honor conditional writes pass the check and contain no objects afterwards; each violation is reported.
+//! Stores that fulfill the contract pass the check and contain no objects afterwards; each violation is reported.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use carnax_core::usage::StoreRequests;
 use carnax_s3_test_server::{ACCESS_KEY, BUCKET, Fault as ServerFault, Operation, S3TestServer, SECRET_KEY};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use super::races::only_creator;
 use super::*;
 use crate::fault::{Failure, Fault, FaultRates, FaultStore};
 use crate::folder::FolderStore;
 use crate::memory::MemoryStore;
+use crate::payload::Payload;
 use crate::s3::{S3Settings, S3Store};
-use crate::store::{ListPage, ObjectHead, StoreFuture};
+use crate::store::{GetRange, ListPage, ObjectHead, StoreFuture};
 use crate::version::Version;
 
 /// A violation of the contract.
@@ -136,7 +139,7 @@ async fn stores_with_conditional_writes_pass_and_no_objects_remain() {
     ];
     for store in stores {
         for seed in 1..4 {
-            check_conditional_writes(&*store, seed)
+            check_contract(&*store, ContractPart::Races, seed)
                 .await
                 .unwrap_or_else(|error| panic!("{store:?}: {error:?}"));
         }
@@ -146,37 +149,61 @@ async fn stores_with_conditional_writes_pass_and_no_objects_remain() {
 
 #[tokio::test]
 async fn the_check_sends_the_documented_number_of_requests() {
-    let store = MemoryStore::new();
-    check_conditional_writes(&store, 1).await.expect("memory honors conditional writes");
-    let StoreRequests { put, get, head, list, delete } = store.take_requests();
-    assert_eq!((put, get, head, list, delete), (96, 16, 0, 0, 1));
+    for (part, expected) in ContractPart::ALL.into_iter().zip([11, 113, 11]) {
+        let store = MemoryStore::new();
+        check_contract(&store, part, 1).await.expect("memory fulfills the contract");
+        assert_eq!(store.take_requests().total(), expected, "{part:?}");
+        assert_empty(&store).await;
+    }
+}
+
+#[tokio::test]
+async fn the_cheap_part_and_the_sizes_find_each_operation_that_is_denied() {
+    for verb in Verb::ALL {
+        let store = FaultStore::new(MemoryStore::new());
+        store.deny(&[verb]);
+
+        for checked in [requests::check(&store, "a").await, sizes::check(&store, "b", 1).await] {
+            let error = checked.expect_err("an operation is denied").to_string();
+            assert!(error.contains(&format!(": {verb} ")), "{verb}: {error}");
+        }
+        if verb != Verb::DeleteMany {
+            assert_empty(store.inner()).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_cheap_part_finds_broken_conditions() {
+    for violation in [Violation::IgnoresAbsence, Violation::IgnoresVersions, Violation::RejectsSwaps] {
+        let store = FaultyStore { inner: MemoryStore::new(), violation };
+        let error = check_contract(&store, ContractPart::Requests, 1).await.expect_err("the store is faulty");
+
+        assert_eq!(
+            FailureCause::find_in(&error.to_string()),
+            Some(FailureCause::BrokenConditions),
+            "{error}"
+        );
+        assert_empty(&store.inner).await;
+    }
 }
 
 #[tokio::test]
 async fn violations_are_reported_and_no_objects_remain() {
     for (violation, finding) in [
-        (
-            Violation::IgnoresAbsence,
-            "does not honor If-None-Match: 3 of 3 writers created the same object; use",
-        ),
-        (
-            Violation::ChecksTooEarly,
-            "does not honor If-None-Match: 3 of 3 writers created the same object; use",
-        ),
+        (Violation::IgnoresAbsence, "(If-None-Match): 3 of 3 writers created the same object; on Ceph"),
+        (Violation::ChecksTooEarly, "(If-None-Match): 3 of 3 writers created the same object; on Ceph"),
         (
             Violation::HidesOverwrites,
-            "does not honor If-None-Match: the content of an object differs from that of its creator",
+            "(If-None-Match): the content of an object differs from that of its creator",
         ),
-        (Violation::RejectsPuts, "does not honor If-None-Match: none of 3 writers could create a new object"),
-        (Violation::LosesObjects, "does not honor If-None-Match: a created object does not exist"),
-        (
-            Violation::IgnoresVersions,
-            "does not honor If-Match: a write with an outdated version was accepted",
-        ),
-        (Violation::RejectsSwaps, "does not honor If-Match: a write with the current version was rejected"),
+        (Violation::RejectsPuts, "(If-None-Match): none of 3 writers could create a new object"),
+        (Violation::LosesObjects, "(If-None-Match): a created object does not exist"),
+        (Violation::IgnoresVersions, "(If-Match): a write with an outdated version was accepted"),
+        (Violation::RejectsSwaps, "(If-Match): a write with the current version was rejected"),
     ] {
         let store = FaultyStore { inner: MemoryStore::new(), violation };
-        let error = check_conditional_writes(&store, 1).await.expect_err("the store is faulty");
+        let error = check_contract(&store, ContractPart::Races, 1).await.expect_err("the store is faulty");
         assert!(error.to_string().contains(finding), "{violation:?}: {error}");
         assert_empty(&store.inner).await;
     }
@@ -193,9 +220,9 @@ async fn failed_requests_are_not_violations() {
     };
     for seed in 0..100 {
         let store = FaultStore::seeded(MemoryStore::new(), seed, rates);
-        match check_conditional_writes(&store, seed.into()).await {
+        match check_contract(&store, ContractPart::Races, seed.into()).await {
             Ok(()) => {}
-            Err(ConditionalWriteError::ObjectStore(error)) => {
+            Err(ContractError::ObjectStore(error)) => {
                 assert!(error.is_transient(), "{seed}: {error}")
             }
             Err(error) => panic!("{seed}: {error}"),
@@ -203,11 +230,8 @@ async fn failed_requests_are_not_violations() {
     }
     let store = FaultStore::new(MemoryStore::new());
     store.script(Verb::PutIfAbsent, vec![Fault::fail(Failure::Before); 1_000]);
-    let error = check_conditional_writes(&store, 1).await.expect_err("every put fails");
-    assert!(
-        matches!(error, ConditionalWriteError::ObjectStore(ObjectStoreError::Unavailable { .. })),
-        "{error}"
-    );
+    let error = check_contract(&store, ContractPart::Races, 1).await.expect_err("every put fails");
+    assert!(matches!(error, ContractError::ObjectStore(ObjectStoreError::Unavailable { .. })), "{error}");
     assert_eq!(store.calls(Verb::DeleteMany), 1, "objects are deleted despite the failures");
 }
 
@@ -218,8 +242,8 @@ async fn the_check_ends_if_the_store_does_not_respond() {
     store.script(Verb::PutIfAbsent, vec![hang; 1_000]);
     store.script(Verb::DeleteMany, [hang]);
     let started = tokio::time::Instant::now();
-    let error = check_conditional_writes(&store, 1).await.expect_err("no put succeeds");
-    assert!(matches!(error, ConditionalWriteError::ObjectStore(error) if error.is_transient()));
+    let error = check_contract(&store, ContractPart::Races, 1).await.expect_err("no put succeeds");
+    assert!(matches!(error, ContractError::ObjectStore(error) if error.is_transient()));
     assert_eq!(started.elapsed().as_secs(), 80, "virtual time");
 }
 
@@ -228,7 +252,7 @@ fn a_race_needs_definite_results() {
     let exists = || Err(ObjectStoreError::already_exists("key"));
     let lost =
         || Err(ObjectStoreError::outcome_unknown(Verb::PutIfAbsent, "key", ErrorMessage::shared("lost")));
-    let is_failure = |answers| matches!(only_creator(answers), Err(ConditionalWriteError::ObjectStore(_)));
+    let is_failure = |answers| matches!(only_creator(answers), Err(ContractError::ObjectStore(_)));
     assert_eq!(only_creator(vec![exists(), Ok(()), exists()]).ok(), Some(1));
     assert_eq!(only_creator(vec![lost(), exists(), Ok(())]).ok(), Some(2));
     assert!(is_failure(vec![lost(), exists(), exists()]), "the first may have created it");
