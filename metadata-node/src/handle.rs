@@ -26,6 +26,7 @@ mod readiness;
 mod repeated_calls;
 mod scrape;
 mod start;
+mod store;
 mod tables;
 mod time;
 mod tokens;

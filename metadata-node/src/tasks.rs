@@ -23,6 +23,7 @@ pub(crate) mod queue_losses;
 pub(crate) mod queue_wakeups;
 pub(crate) mod retention;
 pub(crate) mod start_check;
+pub(crate) mod store_check;
 pub(crate) mod transactions;
 pub(crate) mod upgrade;
 pub(crate) mod usage_reporter;

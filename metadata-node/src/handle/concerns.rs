@@ -107,6 +107,7 @@ impl Handle {
         concerns.extend(self.clock_concerns());
         concerns.extend(self.findings().lost_identity.clone());
         concerns.extend(self.findings().harmful_rules.clone());
+        concerns.extend(self.store_concerns());
         let now = self.stamper().own_clocks().monotonic;
         concerns.extend(self.findings().requests.concerns(status.term, now));
         concerns.extend(self.findings().of_frontends.concerns(now));

@@ -65,6 +65,8 @@ pub(crate) struct Findings {
     pub(crate) lost_identity: Option<Concern>,
     /// That lifecycle rules delete or archive objects, according to the last check of this node.
     pub(crate) harmful_rules: Option<Concern>,
+    /// Why the store has failed the last check of this leader.
+    pub(crate) contract_failure: Option<String>,
     pub(crate) of_frontends: FrontendConcerns,
     pub(crate) requests: RecentRequests,
     /// By frontend: when it has last reported, and since when its records wait.

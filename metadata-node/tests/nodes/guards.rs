@@ -81,6 +81,8 @@ fn a_restore_is_refused_while_the_cluster_runs_and_a_dry_run_only_reads() {
         writer.commit(&cluster).await;
         put_object(&cluster, &writer).await;
         wait_archived(&cluster, Incarnation(1)).await;
+        // The new leader checks its store meanwhile.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         let swaps = cluster.store.calls(Verb::CompareAndSwap);
         let mut drill = scratch(&cluster);
         // A real folder, which must stay empty.

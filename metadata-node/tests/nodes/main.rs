@@ -33,6 +33,7 @@ mod restores;
 mod server_key;
 mod standby;
 mod starts;
+mod store_faults;
 mod stories;
 mod tls;
 mod tokens;

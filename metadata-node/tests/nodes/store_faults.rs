@@ -1,0 +1,43 @@
+//! Goal: a store that changes after the first day becomes a concern with its cause, and the cluster does what is still possible.
+//! Method: clusters in simulated time, on a store that refuses some operations.
+
+use std::time::Duration;
+
+use carnax_object_store::{CHECK_FOLDER, FailureCause, Verb};
+use carnax_rpc::concern::ListConcerns;
+use carnax_test_support::{simulate, wait_until};
+use tokio::time::sleep;
+
+use crate::backup::{frequent_backup, keys, start};
+use crate::cluster::TestCluster;
+
+const MINUTE: Duration = Duration::from_mins(1);
+
+async fn has_concern(cluster: &TestCluster, cause: FailureCause) -> bool {
+    let concerns = cluster.call(ListConcerns {}).await.unwrap().concerns;
+    concerns
+        .iter()
+        .any(|concern| concern.problem.ends_with(&cause.to_string()) && concern.remedy == cause.remedy())
+}
+
+#[test]
+fn a_new_leader_checks_its_store_and_is_silent_once_that_passes() {
+    simulate(async {
+        let cause = FailureCause::BrokenConditions;
+        let mut cluster = start(1, frequent_backup()).await;
+        sleep(MINUTE).await;
+
+        cluster.store.refuse(&[Verb::CompareAndSwap], cause);
+        cluster.stop_node(0).await;
+        cluster.start_node(0);
+        wait_until("the concern", async || has_concern(&cluster, cause).await).await;
+
+        cluster.store.refuse(&[], cause);
+        wait_until("the end of the concern", async || !has_concern(&cluster, cause).await).await;
+        assert_eq!(keys(&cluster, CHECK_FOLDER).await, [""; 0]);
+
+        let requests = cluster.store.calls_total();
+        sleep(2 * MINUTE).await;
+        assert_eq!(cluster.store.calls_total(), requests);
+    });
+}
