@@ -129,7 +129,7 @@ impl Handle {
         let earlier = earlier.into_iter().flat_map(|document| document.marks);
         let marks = std::iter::once(mark).chain(earlier).take(MARKS_KEPT).collect();
 
-        self.store().compare_and_swap(MARKS, version, encode(marks)).await?;
+        self.replace_marks(version, encode(marks)).await?;
         Ok(mark)
     }
 }

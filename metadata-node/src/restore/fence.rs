@@ -92,11 +92,15 @@ pub(super) async fn version_of(store: &dyn ObjectStore, key: &str) -> Result<Opt
 }
 
 /// Fails unless this role may replace a document. It sends a write whose condition does not hold, so nothing changes: stores
-/// check the permission first.
+/// check the permission first. The version of another object has the format that the store expects.
 pub(super) async fn check_writable(store: &dyn ObjectStore, key: &str) -> Result<(), RestoreError> {
     let (bytes, expected) = match store.get(key, GetRange::WholeUpTo(BYTES_MAX)).await {
-        Ok((bytes, _)) => (bytes, None),
-        // The version of another object has the format that the store expects.
+        // Ceph 16 with versioning ignores the condition that no object exists.
+        Ok((bytes, _)) => {
+            let other =
+                if key == object_key::INCARNATION { object_key::BOOTSTRAP } else { object_key::INCARNATION };
+            (bytes, version_of(store, other).await?)
+        }
         Err(ObjectStoreError::NotFound { .. }) => {
             (Bytes::from_static(b"{}"), Some(store.head(object_key::INCARNATION).await?.version))
         }

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use carnax_object_store::{CHECK_FOLDER, FailureCause, Verb};
+use carnax_object_store::{CHECK_FOLDER, FailureCause, GetRange, ObjectStore, Verb};
+use carnax_rpc::bucket::{MARKS, MarkBucket, Marks};
 use carnax_rpc::concern::ListConcerns;
 use carnax_test_support::{simulate, wait_until};
 use tokio::time::sleep;
@@ -39,5 +40,24 @@ fn a_new_leader_checks_its_store_and_is_silent_once_that_passes() {
         let requests = cluster.store.calls_total();
         sleep(2 * MINUTE).await;
         assert_eq!(cluster.store.calls_total(), requests);
+    });
+}
+
+#[test]
+fn frontends_get_their_marks_from_a_store_that_refuses_every_swap() {
+    simulate(async {
+        let cause = FailureCause::BrokenConditions;
+        let cluster = start(1, frequent_backup()).await;
+        sleep(MINUTE).await;
+        cluster.store.refuse(&[Verb::CompareAndSwap], cause);
+
+        let mut marks = Vec::new();
+        for _ in 0..3 {
+            marks.insert(0, cluster.call(MarkBucket { unless_at: None }).await.unwrap().mark.unwrap());
+        }
+
+        let (bytes, _) = cluster.store.get(MARKS, GetRange::WholeUpTo(u64::MAX)).await.unwrap();
+        assert_eq!(serde_json::from_slice::<Marks>(&bytes).unwrap().marks, marks);
+        assert!(has_concern(&cluster, cause).await);
     });
 }
