@@ -370,6 +370,12 @@ async fn load_newest(
     Err(RestoreError::NoBackup)
 }
 
+/// The state that a restore of this incarnation would begin with; none if the backup is missing, or has a gap or dropped rows.
+pub(crate) async fn load_whole_backup(vault: &Vault) -> Result<Option<State>, RestoreError> {
+    let loaded = load::load(vault).await?;
+    Ok(loaded.filter(|loaded| loaded.unused == 0 && loaded.dropped.is_empty()).map(|loaded| loaded.state))
+}
+
 /// The number of archive objects of incarnations after the restored one, whose snapshots are therefore missing.
 async fn later_archive_objects(vault: &Vault, incarnations: &[Incarnation]) -> Result<u64, RestoreError> {
     let mut objects = 0;

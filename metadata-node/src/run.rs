@@ -28,9 +28,9 @@ use crate::startup::components::Components;
 use crate::startup::identity::IdentityError;
 use crate::startup::waiting::Waiting;
 use crate::tasks::{
-    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, group_evictions,
-    hand_over, lifecycle_check, page_in, queue_losses, queue_wakeups, retention, store_check, transactions,
-    upgrade, usage_reporter,
+    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, full_store,
+    group_evictions, hand_over, lifecycle_check, page_in, queue_losses, queue_wakeups, retention,
+    store_check, transactions, upgrade, usage_reporter,
 };
 use crate::tls;
 
@@ -187,6 +187,7 @@ async fn serve(
         expire_members::run(handle.clone(), stop.clone()).boxed(),
         due_jobs::run(handle.clone(), Arc::clone(&node.queues), node.maintenance_queue, stop.clone()).boxed(),
         lifecycle_check::run(handle.clone(), stop.clone()).boxed(),
+        full_store::run(handle.clone(), node.vault, stop.clone()).boxed(),
         store_check::run(handle.clone(), stop.clone()).boxed(),
         concerns::run(handle.clone(), Arc::clone(&node.network), stop.clone()).boxed(),
         usage_reporter::run(handle.clone(), node.network, stop.clone()).boxed(),

@@ -13,6 +13,7 @@ pub(crate) mod expire_leases;
 pub(crate) mod expire_members;
 pub(crate) mod flush;
 pub(crate) mod footer;
+pub(crate) mod full_store;
 pub(crate) mod group_evictions;
 pub(crate) mod hand_over;
 pub(crate) mod incarnation_check;

@@ -14,7 +14,9 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::problem::Problem;
-use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb, address, location};
+use carnax_object_store::{
+    FailureCause, GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb, address, location,
+};
 use carnax_rpc::bucket::{BucketMarked, MARKS, MarkBucket, Marks};
 use carnax_rpc::standby::BucketRole;
 use carnax_rpc::{ClusterStatus, DescribeCluster, STANDBY_DISK};
@@ -94,7 +96,7 @@ impl BucketCheck {
         }
     }
 
-    /// Must succeed before an object is written or deleted for `incarnation`.
+    /// Must succeed before an object is written for `incarnation`.
     ///
     /// # Errors
     /// As [`compare`](Self::compare).
@@ -116,6 +118,24 @@ impl BucketCheck {
              correct --object-store and --metadata"
         );
         Err(ObjectStoreError::Misconfigured { detail, source: None })
+    }
+
+    /// As [`confirm`](Self::confirm), before a deletion. A full store has no space for a mark, so the address of the leader's bucket
+    /// suffices then.
+    ///
+    /// # Errors
+    /// As [`compare`](Self::compare).
+    pub async fn confirm_deletion(&self, incarnation: Incarnation) -> Result<(), ObjectStoreError> {
+        let Err(error) = self.confirm(incarnation).await else { return Ok(()) };
+        if FailureCause::find_in(&error.to_string()) != Some(FailureCause::Full) {
+            return Err(error);
+        }
+
+        let own = address(&*self.store, &location(&self.url)).await?;
+        match self.ask_for_mark(Some(own)).await {
+            Ok(BucketMarked { mark: None, .. }) => Ok(()),
+            _ => Err(error),
+        }
     }
 
     /// Makes the next [`confirm`](Self::confirm) ask the nodes for their cluster again.

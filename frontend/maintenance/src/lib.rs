@@ -379,7 +379,7 @@ async fn delete_many(
     keys: &[String],
 ) -> Result<Vec<Result<(), ObjectStoreError>>, MaintenanceError> {
     check_incarnation(maintenance, incarnation).await?;
-    maintenance.bucket.confirm(incarnation).await?;
+    maintenance.bucket.confirm_deletion(incarnation).await?;
     maintenance.throttle.wait().await;
     let requests = keys.chunks(DELETE_KEYS_MAX).map(|keys| maintenance.object_store.delete_many(keys));
     let results = join_all(requests).await.concat();

@@ -11,6 +11,7 @@ use carnax_rpc::concern::{Concern, Kind};
 use tokio::time::timeout;
 
 use super::Handle;
+use crate::local::concerns::store_concern;
 
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A leader hands over this long before its certificate expires, because that needs new connections.
@@ -28,10 +29,9 @@ impl Handle {
             Concern { cause: Some(shortage), ..Concern::new(Kind::DiskFull, problem, "enlarge the volume") }
         });
 
-        let store = self.findings().store_failure.clone().map(|failure| {
-            let problem = format!("metadata node {node} cannot use the object store");
-            let remedy = "check the store, and the route and the credentials of this node";
-            Concern { cause: Some(failure), ..Concern::new(Kind::ObjectStore, problem, remedy) }
+        let failure = self.findings().store_failure.clone();
+        let store = failure.map(|failure| {
+            store_concern(&format!("metadata node {node} cannot use the object store"), &failure)
         });
 
         let tls = self.0.parts.tls.as_ref();

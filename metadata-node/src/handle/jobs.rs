@@ -64,12 +64,15 @@ impl Handle {
         }
         let now = self.log_time();
         let archived = self.archived();
+        let expendable = self.expendable();
         let leads = self.raft().leadership().leads;
         let due = self.search_merges(move |planner, state| {
             if !leads {
                 planner.resign();
             }
-            DueWork::find_with(planner, state, now, archived)
+            let mut due = DueWork::find_with(planner, state, now, archived);
+            due.add_expendable(state, &expendable, archived);
+            due
         });
         scan.renew(due.await)
     }
@@ -172,7 +175,14 @@ impl Handle {
     /// Finds dead objects. Only the leader answers, because only it knows how far the log is archived.
     pub(crate) async fn find_dead(&self, request: FindDead) -> Result<DeadObjects, Problem> {
         let view = self.linearizable_at_leader().await?;
-        self.counted(answer::find_dead(&view.state, &request, self.log_time(), self.archived()))
+        let expendable = self.expendable();
+        self.counted(answer::find_dead_with(
+            &view.state,
+            &request,
+            self.log_time(),
+            self.archived(),
+            &expendable,
+        ))
     }
 
     /// The last archived log entry. Without an archive: the end of the log as soon as the bucket records that there is
@@ -189,6 +199,7 @@ impl Handle {
     /// Notes that all entries up to `upto` are archived, and that the incarnation was still valid afterwards.
     pub(crate) fn set_archived(&self, upto: LogIndex) {
         self.0.archived.fetch_max(upto.0, Ordering::AcqRel);
+        self.forget_backup_failure();
     }
 
     /// The backup has nothing from before this entry.

@@ -2,7 +2,10 @@
 //!
 //! Design: `docs/dev/design/object-stores.md`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use carnax_metadata_state::answer::Expendable;
 use carnax_object_store::{
     ContractError, ContractPart, FailureCause, ObjectStoreError, Version, check_contract,
 };
@@ -40,11 +43,40 @@ impl Handle {
         store.put_if_absent(MARKS, marks.into()).await
     }
 
+    /// Failures without a named cause become a concern only when the backup is overdue.
+    pub(crate) fn note_backup_failure(&self, error: &anyhow::Error) {
+        let failure = format!("{error:#}");
+        self.findings().backup_failure = FailureCause::find_in(&failure).map(|_| failure);
+    }
+
+    pub(crate) fn forget_backup_failure(&self) {
+        let mut findings = self.findings();
+        findings.backup_failure = None;
+        findings.expendable = Arc::default();
+    }
+
+    /// Whether the last write to the backup has found the store full.
+    pub(crate) fn is_store_full(&self) -> bool {
+        self.findings().backup_failure.as_deref().and_then(FailureCause::find_in) == Some(FailureCause::Full)
+    }
+
+    pub(super) fn expendable(&self) -> Arc<Expendable> {
+        Arc::clone(&self.findings().expendable)
+    }
+
+    /// One cause usually fails both the backup and the check, and is reported once.
     pub(super) fn store_concerns(&self) -> Vec<Concern> {
         let findings = self.findings();
-        let contract = findings.contract_failure.as_ref();
-        Vec::from_iter(
-            contract.map(|failure| store_concern("the metadata leader's check of its store fails", failure)),
-        )
+        let failures = [
+            ("the metadata leader cannot write the backup", &findings.backup_failure),
+            ("the metadata leader's check of its store fails", &findings.contract_failure),
+        ];
+
+        let found = failures
+            .into_iter()
+            .filter_map(|(problem, failure)| Some(store_concern(problem, failure.as_ref()?)));
+        let mut concerns: Vec<Concern> = found.collect();
+        concerns.dedup_by(|later, first| later.remedy == first.remedy);
+        concerns
     }
 }

@@ -19,6 +19,7 @@ mod watch;
 mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::{LogIndex, NodeId, TopicId};
@@ -27,7 +28,7 @@ use carnax_core::name::WakeupName;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::UnreadableSnapshot;
 use carnax_metadata_state::FeatureLevel;
-use carnax_metadata_state::answer::{Pending, Work};
+use carnax_metadata_state::answer::{Expendable, Pending, Work};
 use carnax_rpc::concern::{Concern, Kind, NodeHealth, ReportAuditDelay};
 use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
 use carnax_rpc::standby::{STANDBY_REPORT, StandbyReport};
@@ -67,6 +68,10 @@ pub(crate) struct Findings {
     pub(crate) harmful_rules: Option<Concern>,
     /// Why the store has failed the last check of this leader.
     pub(crate) contract_failure: Option<String>,
+    /// Why the last write to the backup has failed, if it has a named cause.
+    pub(crate) backup_failure: Option<String>,
+    /// What may be deleted while that cause is a full store.
+    pub(crate) expendable: Arc<Expendable>,
     pub(crate) of_frontends: FrontendConcerns,
     pub(crate) requests: RecentRequests,
     /// By frontend: when it has last reported, and since when its records wait.

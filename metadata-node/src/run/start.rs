@@ -47,6 +47,7 @@ pub(super) struct Node {
     /// `None` if the network needs no key.
     pub(super) key_keeper: Option<KeyKeeper>,
     pub(super) store: Arc<dyn ObjectStore>,
+    pub(super) vault: Vault,
 }
 
 /// Gets an identity, tries to read the bucket, and opens Raft.
@@ -117,9 +118,9 @@ pub(super) async fn start(
     };
     let backup = if settings.backup.is_on() {
         let entropy = Arc::clone(&components.entropy);
-        Ok(Backup::new(handle.clone(), vault, settings.backup.clone(), entropy))
+        Ok(Backup::new(handle.clone(), vault.clone(), settings.backup.clone(), entropy))
     } else {
-        Err(BackupOff { handle: handle.clone(), vault })
+        Err(BackupOff { handle: handle.clone(), vault: vault.clone() })
     };
     Ok(Node {
         start_check,
@@ -149,6 +150,7 @@ pub(super) async fn start(
         },
         key_keeper,
         store: Arc::clone(store),
+        vault,
         handle,
     })
 }

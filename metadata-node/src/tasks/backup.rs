@@ -327,8 +327,9 @@ impl Backup {
     fn note_failure(&self, error: WriteError, pause: Duration) {
         self.handle.metrics().backup.failures.inc();
         self.handle.doubt_bucket();
-        let error = format!("{:#}", anyhow::Error::from(error));
-        log_repeated!(warn, error, ?pause, "failed to write backup, retrying");
+        let error = anyhow::Error::from(error);
+        self.handle.note_backup_failure(&error);
+        log_repeated!(warn, error = format!("{error:#}"), ?pause, "failed to write backup, retrying");
     }
 
     /// Writes a snapshot if the bucket has lost a part of the backup, and returns whether it did. A restore or a standby would

@@ -18,8 +18,10 @@ mod agenda;
 mod audit;
 mod check;
 mod compact;
+mod deletable;
 mod due;
 mod due_object;
+mod expendable;
 mod fetch;
 mod flush;
 mod group;
@@ -57,6 +59,7 @@ pub use check::check_command;
 pub use compact::planner::{CompactionPlanner, plan_compaction};
 pub use due::{DueJob, DueWork, NextJob, describe_job, describe_maintenance, due_jobs, next_job};
 pub use due_object::ObjectTopics;
+pub use expendable::{Expendable, last_waiting_death};
 pub use fetch::{plan_fetch, plan_fetches, read_inline_slices};
 pub use flush::{FlushPlan, is_flush_due, plan_flush};
 pub use group::classic::{
@@ -69,7 +72,7 @@ pub use group::{
     list_groups, member_assignment, must_confirm, pending_releases, sessions,
 };
 pub use inline::{accepts_inline, inline_mark, is_archive_urgent, needs_leader_memory, new_inline_mark};
-pub use job::{find_dead, find_orphan_tables, find_orphans, pending_erasure};
+pub use job::{find_dead, find_dead_with, find_orphan_tables, find_orphans, pending_erasure};
 pub use key_erasure::{RunningPlans, blocking_objects, erasures_to_advance, list_erasures, plan_erasure};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, plan_merge};

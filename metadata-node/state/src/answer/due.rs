@@ -14,7 +14,8 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::{JobDescription, JobKind, MaintenanceDescription};
 
 use super::compact::compaction_candidate;
-use super::job::{deletable, deletable_from, deletable_pages, next_deletion};
+use super::deletable::{deletable, deletable_from, deletable_pages};
+use super::job::next_deletion;
 use super::key_erasure::due_erasures;
 use super::merge::{MergePlanner, Run};
 use super::page::slices_to_page;
@@ -128,6 +129,15 @@ impl DueWork {
             due.add(JobKind::CollectDead, deletable_from(state, died));
         }
         due
+    }
+
+    /// Adds the deletion of the `expendable` objects.
+    pub fn add_expendable(&mut self, state: &State, expendable: &super::Expendable, archived: LogIndex) {
+        let segments = expendable.segments(state, self.scanned, archived).map(|(_, dead)| dead.died);
+        let pages = expendable.pages(state, self.scanned, archived).map(|(_, dead)| dead.died);
+        for died in segments.chain(pages) {
+            self.add(JobKind::CollectDead, deletable_from(state, died));
+        }
     }
 
     /// Replaces the result by that of a newer scan.

@@ -6,7 +6,7 @@ use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::time::Timestamp;
 
-use super::job::deletable_from;
+use super::deletable::deletable_from;
 use crate::State;
 use crate::log::segment::SegmentNumber;
 

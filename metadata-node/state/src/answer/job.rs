@@ -14,11 +14,11 @@ use carnax_rpc::{
     CoveringPage, DeadObject, DeadObjects, DeadPage, FindDead, FindOrphanTables, FindOrphans, Orphans,
 };
 
+use super::Expendable;
+use super::deletable::{deletable, deletable_from, deletable_pages};
 use crate::State;
-use crate::deliberate_bugs::{self, DeliberateBug};
-use crate::log::page::{self, Page};
+use crate::log::page::Page;
 use crate::log::partition::Partition;
-use crate::log::segment::{DeadSegment, SegmentNumber};
 
 /// Maximum number of dead manifest pages in one answer; each may stand for thousands of objects.
 const DEAD_PAGES_MAX: usize = 16;
@@ -135,20 +135,38 @@ pub fn find_dead(
     now: Timestamp,
     archived: LogIndex,
 ) -> Result<DeadObjects, Problem> {
+    find_dead_with(state, request, now, archived, &Expendable::default())
+}
+
+/// As [`find_dead`], and also the `expendable` objects.
+///
+/// # Errors
+/// As [`find_dead`].
+pub fn find_dead_with(
+    state: &State,
+    request: &FindDead,
+    now: Timestamp,
+    archived: LogIndex,
+    expendable: &Expendable,
+) -> Result<DeadObjects, Problem> {
     let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
     if !(1..=limits::FIND_DEAD_MAX).contains(&limit) {
         let detail = format_args!("limit out of range: {limit}, allowed 1 to {}", limits::FIND_DEAD_MAX);
         return Err(Problem::new(ErrorCode::InvalidValue, detail));
     }
-    let objects = deletable(state, now, archived).take(limit).map(|((died_at, number), dead)| DeadObject {
+
+    let objects = deletable(state, now, archived).chain(expendable.segments(state, now, archived));
+    let objects = objects.take(limit).map(|((died_at, number), dead)| DeadObject {
         died_at: *died_at,
         number: *number,
         key: state.segments.key(*number, dead.incarnation, dead.id),
         size: u64::from(dead.size),
     });
     let objects: Vec<DeadObject> = objects.collect();
+
     let room = (limit - objects.len()).min(DEAD_PAGES_MAX);
-    let pages = deletable_pages(state, now, archived).take(room).map(|((died_at, _), dead)| DeadPage {
+    let pages = deletable_pages(state, now, archived).chain(expendable.pages(state, now, archived));
+    let pages = pages.take(room).map(|((died_at, _), dead)| DeadPage {
         died_at: *died_at,
         key: dead.page.key(dead.on),
         size: u64::from(dead.page.size),
@@ -178,34 +196,4 @@ pub(super) fn next_deletion(state: &State) -> Option<Timestamp> {
         .min()
         .map(|died| deletable_from(state, died))
         .filter(|due| state.deletion_time(*due) == *due)
-}
-
-/// Dead objects that no reader can still need and whose death is archived, in order of death.
-pub(super) fn deletable(
-    state: &State,
-    now: Timestamp,
-    archived: LogIndex,
-) -> impl Iterator<Item = (&(LogIndex, SegmentNumber), &DeadSegment)> {
-    let dead = state.segments.dead().iter();
-    dead.take_while(move |((died_at, _), dead)| {
-        *died_at <= archived && deletable_from(state, dead.died) <= state.deletion_time(now)
-    })
-}
-
-/// Like [`deletable`], for manifest pages.
-pub(super) fn deletable_pages(
-    state: &State,
-    now: Timestamp,
-    archived: LogIndex,
-) -> impl Iterator<Item = (&(LogIndex, PageId), &page::DeadPage)> {
-    state.dead_pages.iter().take_while(move |((died_at, _), dead)| {
-        *died_at <= archived && deletable_from(state, dead.died) <= state.deletion_time(now)
-    })
-}
-
-pub(super) fn deletable_from(state: &State, died: Timestamp) -> Timestamp {
-    if deliberate_bugs::makes(DeliberateBug::DeletesOneGraceEarly) {
-        return died;
-    }
-    died.saturating_add(state.settings.typed.delete_grace)
 }

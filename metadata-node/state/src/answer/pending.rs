@@ -14,10 +14,10 @@ use carnax_rpc::{AuditState, JobKind, QueueOrder, TableFault};
 
 use super::agenda::Agenda;
 use super::audit::audit_state;
+use super::deletable::deletable_from;
 use super::due::{DueWork, describe_job};
 use super::due_object::{DeadBytes, ObjectTopics, next_dead_object};
 use super::flush::flush_deadline;
-use super::job::deletable_from;
 use super::key_erasure::pending_erasures;
 use super::queue::{due_dead_letters, first_scheduled};
 use super::table::{exported_topic, overdue_since};

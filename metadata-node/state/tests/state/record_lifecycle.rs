@@ -5,6 +5,7 @@
 //! - No object is deleted while something refers to it, and all dead objects are deleted in the end.
 
 mod coverage;
+mod full_store;
 mod simulation;
 mod steps;
 
