@@ -108,8 +108,8 @@ check_chart() {
     helm template carnax "$scratch/chart" --values chart/ci/all-values.yaml --values chart/ci/standby-values.yaml \
       --set "restore.enabled=false,standby.mode=$values" >>"$scratch/objects.yaml"
   done
-  for values in objectStore.url= objectStore.url=file:///data metadata.replicas=4 frontend.memoryGiB=2 frontend.replica=3 tls.source=cert-manager \
-    standby.mode=follow standby.mode=promote,standby.primary.url=s3://east,restore.enabled=true; do
+  for values in objectStore.url= objectStore.url=file:///data objectStore.ca=ca.pem metadata.replicas=4 frontend.memoryGiB=2 \
+    frontend.replica=3 tls.source=cert-manager standby.mode=follow standby.mode=promote,standby.primary.url=s3://east,restore.enabled=true; do
     if helm template "$scratch/chart" --set "objectStore.url=s3://carnax,$values" &>/dev/null; then
       echo "the chart accepts $values" >&2
       return 1
@@ -120,6 +120,15 @@ check_chart() {
   [[ $(chart_settings durability=quorum) == *'CARNAX_TOPIC_DEFAULT_DURABILITY: "quorum"'* ]]
   [[ $(chart_nodes metadata.featureLevelMax=16) == *'CARNAX_FEATURE_LEVEL_MAX, value: "16"'* ]]
   [[ $(chart_nodes metadata.featureLevelMax=null) != *CARNAX_FEATURE_LEVEL_MAX* ]]
+  local ca='objectStore.ca=-----BEGIN CERTIFICATE-----'
+  [[ $(chart_settings "$ca") == *'AWS_CA_BUNDLE: "/etc/carnax/store-ca/ca.crt"'* && $(chart_nodes "$ca") == *'mountPath: /etc/carnax/store-ca'* ]]
+  for values in durability=quorum tls.clients=false settings.CARNAX_LOG=debug objectStore.credentials.AWS_ACCESS_KEY_ID=new "$ca"; do
+    if [[ $(chart_nodes "$values" | grep checksum) == "$(chart_nodes durability= | grep checksum)" ]]; then
+      echo "the chart restarts no pod for $values" >&2
+      return 1
+    fi
+  done
+  diff <(chart_nodes metadata.replicas=3 | grep checksum) <(chart_nodes metadata.replicas=5 | grep checksum)
   scripts/generate-manifests.sh "$scratch/kubernetes"
   diff --recursive kubernetes "$scratch/kubernetes" || { echo "outdated manifests: run infra/scripts/generate-manifests.sh" >&2; return 1; }
   { echo ---; kubectl kustomize kubernetes/tls; } >>"$scratch/objects.yaml"

@@ -7,6 +7,8 @@ objectStore:
   # For S3 servers other than Amazon's.
   endpoint: ""
   pathStyle: false
+  # The certificates of a private CA of the store, as PEM: --set-file objectStore.ca=ca.pem
+  ca: ""
   # A Secret with variables such as AWS_ACCESS_KEY_ID. With a cloud role, it need not exist.
   secret: object-store
   # Variables with which the chart creates this Secret.

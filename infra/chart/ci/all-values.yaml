@@ -1,5 +1,11 @@
 # Turns on every optional part, for infra/check.sh.
-objectStore: { url: s3://carnax/prod, region: eu-central-1, endpoint: https://s3.example.com, pathStyle: true, credentials: { AWS_ACCESS_KEY_ID: dev } }
+objectStore:
+  url: s3://carnax/prod
+  region: eu-central-1
+  endpoint: https://s3.example.com
+  pathStyle: true
+  ca: "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+  credentials: { AWS_ACCESS_KEY_ID: dev }
 image: { pullSecrets: [{ name: registry }] }
 adminToken: { secret: own-token }
 tls: { source: cert-manager, issuerRef: { name: company, kind: ClusterIssuer }, hosts: [carnax.example.com, 192.0.2.1] }

@@ -4,8 +4,9 @@
 labels:
   {{- merge (dict) .labels .part.podLabels | toYaml | nindent 2 }}
 annotations:
-  {{- /* Servers read their variables only at the start. */}}
-  {{- $checksum := list .root.Values.objectStore .root.Values.settings | toJson | sha256sum }}
+  {{- /* Servers read their variables only at the start. A change of the number of nodes needs no restart. */}}
+  {{- $settings := omit (include "carnax.settings" .root | fromJson) "CARNAX_BOOTSTRAP" "CARNAX_METADATA" }}
+  {{- $checksum := list .root.Values.objectStore $settings | toJson | sha256sum }}
   {{- merge (dict "checksum/settings" $checksum) .part.podAnnotations | toYaml | nindent 2 }}
 {{- end }}
 
@@ -72,6 +73,9 @@ envFrom:
 - name: {{ $name }}
   projected: { defaultMode: 0440, sources: {{ toJson $sources }} }
 {{- end }}
+{{- if .root.Values.objectStore.ca }}
+- { name: store-ca, configMap: { name: carnax-store-ca } }
+{{- end }}
 {{- range .part.volumes }}
 - {{ toJson . }}
 {{- end }}
@@ -80,6 +84,9 @@ envFrom:
 {{- define "carnax.volumeMounts" -}}
 {{- range $name, $_ := .folders }}
 - { name: {{ $name }}, mountPath: /etc/carnax/{{ $name }}, readOnly: true }
+{{- end }}
+{{- if .root.Values.objectStore.ca }}
+- { name: store-ca, mountPath: /etc/carnax/store-ca, readOnly: true }
 {{- end }}
 {{- range .part.volumeMounts }}
 - {{ toJson . }}

@@ -8,7 +8,7 @@ use carnax_core::offset::Offset;
 use carnax_object_store::{CHECK_FOLDER, FailureCause, GetRange, ObjectStore, Verb};
 use carnax_rpc::bucket::{MARKS, MarkBucket, Marks};
 use carnax_rpc::concern::ListConcerns;
-use carnax_rpc::{AlterSettings, FindDead, TopicRef, Trim};
+use carnax_rpc::{AlterSettings, FindDead, TopicRef, TrimPartition};
 use carnax_test_support::{simulate, wait_until};
 use tokio::time::sleep;
 
@@ -81,7 +81,10 @@ fn a_full_store_gives_up_trimmed_objects_except_those_that_the_backup_does_not_k
         cluster.store.deny(&[Verb::PutIfAbsent]);
         writer.commit(&cluster).await;
         let topic = TopicRef { name: "t".parse().unwrap(), id: None };
-        cluster.call(Trim { topic, partition: PartitionIndex(0), before: Offset(20) }).await.unwrap();
+        cluster
+            .call(TrimPartition { topic, partition: PartitionIndex(0), before: Offset(20) })
+            .await
+            .unwrap();
         sleep(MINUTE).await;
         assert_eq!(cluster.call(FindDead { limit: 10 }).await.unwrap().objects, []);
 
