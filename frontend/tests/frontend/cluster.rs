@@ -76,6 +76,17 @@ async fn start_closing_server() -> String {
 
 /// Starts three nodes, of which the second is the leader, and a frontend that knows the first.
 async fn start() -> (Statuses, Frontend) {
+    let statuses = start_nodes().await;
+    let frontend = start_frontend(&statuses).await;
+    (statuses, frontend)
+}
+
+async fn start_frontend(statuses: &Statuses) -> Frontend {
+    let first = statuses.0.lock().unwrap()[&1].nodes[0].address.clone();
+    start_with(|settings| settings.metadata = vec![first]).await
+}
+
+async fn start_nodes() -> Statuses {
     let statuses = Statuses::default();
     let mut nodes = Vec::new();
     for node in 1..=3 {
@@ -112,9 +123,7 @@ async fn start() -> (Statuses, Frontend) {
         appends_refused: None,
     };
     *statuses.0.lock().unwrap() = (1..=3).map(|node| (node, status(node))).collect();
-    let first = nodes[0].address.clone();
-    let frontend = start_with(|settings| settings.metadata = vec![first]).await;
-    (statuses, frontend)
+    statuses
 }
 
 #[tokio::test(start_paused = true)]
@@ -183,11 +192,12 @@ async fn the_answer_of_another_node_at_its_address_does_not_count_for_a_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_leader_is_not_described_by_the_node_that_relayed_to_it() {
-    let (statuses, frontend) = start().await;
+    let statuses = start_nodes().await;
     let dead = start_closing_server().await;
     for node in 1..=3 {
         statuses.change(node, |status| (status.leader, status.nodes[1].address) = (None, dead.clone()));
     }
+    let frontend = start_frontend(&statuses).await;
 
     // The reports of the frontend go to the dead node, and then through the nodes that still refer to it.
     for _ in 0..20 {
