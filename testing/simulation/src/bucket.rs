@@ -2,7 +2,9 @@
 //! network, so that they can be delayed and lost.
 
 mod contents;
+mod direct;
 mod recording;
+pub(crate) mod requests;
 mod table_file;
 
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use carnax_rpc::{Call, Callers};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::direct::DirectBucket;
 pub(crate) use self::recording::RecordingStore;
 use crate::world::{SimulatedNetwork, store_time};
 

@@ -8,18 +8,17 @@ use carnax_frontend::Role;
 use carnax_frontend::deliberate_bugs::{DeliberateBug, DeliberateBugs};
 use carnax_metadata_node::{BackupMode, BackupSettings, Disk, LogLength, MemoryNodeDisk};
 use carnax_metadata_state::FeatureLevel;
-use carnax_object_store::ObjectStoreUrl;
+use carnax_object_store::{ObjectStore, ObjectStoreUrl};
 use carnax_platform::entropy::Entropy;
 use carnax_platform::tls::ClusterTlsSettings;
-use tokio_util::sync::CancellationToken;
 
-use crate::bucket::RemoteStore;
+use crate::bucket::{DirectBucket, RemoteStore};
 use crate::damage;
 use crate::scenario::combined::WideRounds;
 use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, Scenario, UPGRADE_WAIT};
 use crate::sqs::host::RemoteQueues;
 use crate::world::resets::ServerNetwork;
-use crate::world::{SeededEntropy, SimulatedClock, admin_token};
+use crate::world::{SeededEntropy, SimulatedClock, admin_token, services};
 
 /// The ingest setting: messages of the queue `inbox.fifo` become records.
 const INGEST: &str = r#"[{"queue": "arn:aws:sqs:us-east-1:000000000000:inbox.fifo", "topic": "carried"}]"#;
@@ -51,6 +50,7 @@ impl Step {
 pub(crate) struct NodeHost {
     pub(crate) name: &'static str,
     voters: &'static [&'static str],
+    direct_bucket: Option<Arc<DirectBucket>>,
     disk: Arc<Mutex<MemoryNodeDisk>>,
     pub(crate) clock: SimulatedClock,
     entropy: Arc<SeededEntropy>,
@@ -63,11 +63,17 @@ pub(crate) struct NodeHost {
 }
 
 impl NodeHost {
-    pub(crate) fn new(name: &'static str, seed: u64, scenario: &Scenario) -> Self {
+    pub(crate) fn new(
+        name: &'static str,
+        seed: u64,
+        scenario: &Scenario,
+        direct_bucket: Option<Arc<DirectBucket>>,
+    ) -> Self {
         let mut backup = BackupSettings::off();
         let has_restores =
             scenario.disks_lost_at.is_some() || scenario.combined.is_some_and(|it| it.has_copies);
-        if has_restores || scenario.inline.is_some() || scenario.has_backlog() {
+        if has_restores || scenario.inline.is_some() || scenario.has_backlog() || scenario.restart().is_some()
+        {
             backup.backup = BackupMode::On;
             backup.backup_interval_ms = BACKUP_INTERVAL_MS;
             backup.backup_snapshot_bytes = 4 * scenario.log.snapshot_bytes;
@@ -75,6 +81,7 @@ impl NodeHost {
         Self {
             name,
             voters: scenario.voters(),
+            direct_bucket,
             disk: Arc::default(),
             clock: SimulatedClock::default(),
             entropy: Arc::new(SeededEntropy::new(seed)),
@@ -104,13 +111,13 @@ impl NodeHost {
         *self.disk.lock().unwrap_or_else(PoisonError::into_inner) = disk;
     }
 
-    /// Runs the node until the host crashes.
+    /// Runs the node until the host crashes, or it is asked to stop.
     pub(crate) async fn run(self) -> HostResult {
         let defaults = carnax_metadata_node::Settings::local("unused".into(), unused_url()?);
         let settings = carnax_metadata_node::Settings {
             node_listen: format!("{}:7001", self.name),
             http_listen: format!("{}:7101", self.name),
-            bootstrap: node_addresses(self.voters),
+            bootstrap: node_addresses(services::configured_nodes(self.voters)),
             backup: self.backup.clone(),
             feature_level_max: self.is_old().then_some(self.old_level.0),
             upgrade_wait: if self.raises_level { UPGRADE_WAIT } else { defaults.upgrade_wait },
@@ -123,15 +130,14 @@ impl NodeHost {
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::clone(&self.entropy) as Arc<dyn Entropy>,
             network: Arc::new(ServerNetwork(self.name)),
-            object_store: Arc::new(RemoteStore::new()?),
+            object_store: object_store(self.name, self.direct_bucket.as_ref())?,
             queues: Arc::new(RemoteQueues),
             disk: Disk::Memory(Box::new(self.disk())),
         };
-        let never_cancelled = CancellationToken::new();
+        let (shutdown, _running) = services::register(self.name);
         // A service manager restarts a node that has failed.
         while let Err(error) =
-            carnax_metadata_node::run(settings.clone(), components.clone(), never_cancelled.clone(), |_| ())
-                .await
+            carnax_metadata_node::run(settings.clone(), components.clone(), shutdown.clone(), |_| ()).await
         {
             tracing::info!(node = self.name, ?error, "node failed, restarting");
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -145,6 +151,7 @@ impl NodeHost {
 pub(crate) struct FrontendHost {
     name: &'static str,
     voters: &'static [&'static str],
+    direct_bucket: Option<Arc<DirectBucket>>,
     pub(crate) clock: SimulatedClock,
     linger: Duration,
     inline_bytes_per_second: Option<u64>,
@@ -164,7 +171,12 @@ pub(crate) struct FrontendHost {
 }
 
 impl FrontendHost {
-    pub(crate) fn new(name: &'static str, scenario: &Scenario, bug: Option<DeliberateBug>) -> Self {
+    pub(crate) fn new(
+        name: &'static str,
+        scenario: &Scenario,
+        bug: Option<DeliberateBug>,
+        direct_bucket: Option<Arc<DirectBucket>>,
+    ) -> Self {
         let seed = scenario.seed.wrapping_add(name.bytes().map(u64::from).sum());
         let mut roles = vec![Role::Serve];
         if scenario.has_maintenance {
@@ -173,6 +185,7 @@ impl FrontendHost {
         Self {
             name,
             voters: scenario.voters(),
+            direct_bucket,
             clock: SimulatedClock::default(),
             linger: scenario.linger,
             inline_bytes_per_second: scenario
@@ -193,9 +206,12 @@ impl FrontendHost {
         }
     }
 
-    /// Runs the frontend until the host crashes.
+    /// Runs the frontend until the host crashes, or it is asked to stop.
     pub(crate) async fn run(self) -> HostResult {
-        let mut settings = carnax_frontend::Settings::new(node_addresses(self.voters), unused_url()?);
+        let mut settings = carnax_frontend::Settings::new(
+            node_addresses(services::configured_nodes(self.voters)),
+            unused_url()?,
+        );
         settings.listen = format!("{}:8080", self.name);
         let kafka_address = self.has_kafka.then(|| format!("{}:9092", self.name));
         settings.kafka.kafka_listen.clone_from(&kafka_address);
@@ -234,10 +250,21 @@ impl FrontendHost {
             clock: Arc::new(self.clock),
             entropy: self.entropy as Arc<dyn Entropy>,
             network: Arc::new(ServerNetwork(self.name)),
-            object_store: Arc::new(RemoteStore::new()?),
+            object_store: object_store(self.name, self.direct_bucket.as_ref())?,
             queues: Arc::new(RemoteQueues),
         };
-        Ok(carnax_frontend::run(settings, components, |_| (), std::future::pending()).await?)
+        let (shutdown, _running) = services::register(self.name);
+        Ok(carnax_frontend::run(settings, components, |_| (), shutdown.cancelled_owned()).await?)
+    }
+}
+
+fn object_store(
+    server: &'static str,
+    direct_bucket: Option<&Arc<DirectBucket>>,
+) -> std::io::Result<Arc<dyn ObjectStore>> {
+    match direct_bucket {
+        Some(bucket) => Ok(bucket.client(server)),
+        None => Ok(Arc::new(RemoteStore::new()?)),
     }
 }
 

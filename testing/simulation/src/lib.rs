@@ -12,8 +12,8 @@
 //!
 //! Seeds with transactions and a queue, or with tables, have other clients, which the module `pipeline` shows. The
 //! module `combined` mixes them with share groups, tokens, quotas and a recreated topic. The module `progress` has the
-//! clients of seeds whose faults never end, and `failover` has a second site with a standby. In `conservation`, weeks pass
-//! with default settings.
+//! clients of seeds whose faults never end, with or without a restart, and `failover` has a second site with a standby. In
+//! `conservation`, weeks pass with default settings.
 //!
 //! Clients record what they send and receive, and the checker uses only these records. The same seed gives the same
 //! history, byte for byte: no real clock and no real random numbers are used. `aws-sdk-s3`, disks and the kernel are

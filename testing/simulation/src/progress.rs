@@ -4,11 +4,13 @@
 //! set up ─▶ faults ─▶ recovery ─▶ commands of an operator ─▶ every activity succeeds again ─▶ final reads
 //! ```
 //!
-//! The phases end on conditions, so a quick recovery makes a short seed. The first stall ends it too.
+//! The phases end on conditions, so a quick recovery makes a short seed. The first stall ends it too. The module `restart` has
+//! other phases.
 
 mod load;
 mod monitor;
 mod operator;
+mod restart;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,7 +31,7 @@ use crate::clients::{self, KEEP_ALL, create_topic, retry};
 use crate::history::progress::Activity;
 use crate::history::{CleanupTopic, Recorder};
 use crate::hosts::HostResult;
-use crate::scenario::progress::{HEALTHY_FRONTEND, LEASE, OTHER_FRONTEND, Progress};
+use crate::scenario::progress::{HEALTHY_FRONTEND, Host, LEASE, OTHER_FRONTEND, Progress};
 use crate::scenario::{GRACE, INPUT, RECOVERY_TIMEOUT, Scenario};
 use crate::world::{SplitMix, now};
 
@@ -45,6 +47,11 @@ pub(crate) enum Step {
     /// Restarts all nodes with the newest version.
     ReplaceNodes,
     StartFaults,
+    Start(Host),
+    Kill(Host),
+    /// Stops a node for good.
+    Retire(Host),
+    RepairStore,
 }
 
 /// What the clients share.
@@ -67,7 +74,6 @@ pub(crate) async fn run(
     steps: mpsc::Sender<Step>,
     recorder: Recorder,
 ) -> HostResult {
-    recorder.lock().progress.limits = limits(plan.wait_max(), scenario.inline.is_some());
     recorder.lock().progress.terms_max = plan.terms_max();
     let client = clients::client_with_timeout(HEALTHY_FRONTEND, scenario.seed, plan.wait_max())?;
     let run = ProgressRun {
@@ -80,6 +86,11 @@ pub(crate) async fn run(
         recorder,
     };
 
+    if let Some(restart) = &run.plan.restart {
+        return Box::pin(run.run_restart(restart)).await;
+    }
+
+    run.recorder.lock().progress.limits = limits(run.plan.wait_max(), run.scenario.inline.is_some());
     timeout(RECOVERY_TIMEOUT, Box::pin(run.set_up())).await.map_err(|_| "the setup timed out")??;
     tokio::select! {
         biased;
@@ -88,7 +99,7 @@ pub(crate) async fn run(
         result = Box::pin(run.run_clients()) => result?,
     }
 
-    match timeout(run.plan.wait_max(), Box::pin(run.read_all())).await {
+    match timeout(run.plan.wait_max(), Box::pin(run.read_all(&run.client))).await {
         Ok(result) => result,
         Err(_) if run.has_stalled() => Ok(()),
         Err(_) => Err("the final reads timed out".into()),
@@ -115,16 +126,7 @@ impl ProgressRun {
         create_topic(client, INPUT, 1, &KEEP_ALL).await;
         create_topic(client, operator::OLD_TOPIC, 1, &[]).await;
         cleanup::create(client, CleanupTopic::Expiring, &self.scenario).await;
-
-        let settings = [
-            ("merge.slices", Some(4)),
-            ("delete.grace.ms", Some(u64::try_from(GRACE.as_millis())?)),
-            ("inline.bytes", self.scenario.inline.map(|limits| limits.bytes)),
-        ];
-        let settings =
-            settings.map(|(name, value)| (name.to_owned(), value.map(|it| ConfigValue(it.to_string()))));
-        let settings = AlterSettingsRequest { settings: settings.into() };
-        retry(async || client.admin().alter_settings(&settings).await).await;
+        self.configure(&[]).await?;
         self.create_queue().await?;
 
         // The cluster is complete, because it has accepted an append. Earlier, the spare node could become a voter.
@@ -134,6 +136,22 @@ impl ProgressRun {
             sleep(POLL_INTERVAL).await;
         }
         retry(async || self.establish_leader().await).await;
+        Ok(())
+    }
+
+    /// Makes maintenance begin within seconds.
+    async fn configure(&self, further: &[(&str, Option<u64>)]) -> HostResult {
+        let common = [
+            ("merge.slices", Some(4)),
+            ("delete.grace.ms", Some(u64::try_from(GRACE.as_millis())?)),
+            ("inline.bytes", self.scenario.inline.map(|limits| limits.bytes)),
+        ];
+        let settings = common.iter().chain(further);
+        let settings =
+            settings.map(|(name, value)| ((*name).to_owned(), value.map(|it| ConfigValue(it.to_string()))));
+
+        let settings = AlterSettingsRequest { settings: settings.collect() };
+        retry(async || self.client.admin().alter_settings(&settings).await).await;
         Ok(())
     }
 
@@ -169,7 +187,7 @@ impl ProgressRun {
         }
         for command in &self.plan.commands {
             if let Err(error) = self.issue(*command).await {
-                self.recorder.lock().progress.wrong_responses.push(format!("{command:?}: {error}"));
+                self.recorder.lock().progress.failures.push(format!("{command:?}: {error}"));
             }
         }
 
@@ -197,8 +215,8 @@ impl ProgressRun {
         running.next().await.unwrap_or(Ok(()))
     }
 
-    async fn read_all(&self) -> HostResult {
-        let fetches = clients::read_to_end(&self.client, INPUT, 0, false).await?;
+    async fn read_all(&self, client: &Client) -> HostResult {
+        let fetches = clients::read_to_end(client, INPUT, 0, false).await?;
         let mut history = self.recorder.lock();
         history.final_records.insert(0, fetches.iter().flat_map(|fetch| &fetch.records).copied().collect());
         history.fetches.extend(fetches);

@@ -30,6 +30,13 @@ impl SplitMix {
         choices[self.index(choices.len())]
     }
 
+    pub(crate) fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
+        for last in 1..items.len() {
+            items.swap(last, self.index(last + 1));
+        }
+        items
+    }
+
     /// Returns true with this probability.
     pub(crate) fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1_000) < per_mille

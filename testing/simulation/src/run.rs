@@ -18,7 +18,7 @@ use carnax_object_store::{FaultStore, MemoryStore};
 use turmoil::Sim;
 
 use self::faults::{PendingRecovery, Recovery};
-use crate::bucket::{self, Objects, RecordingStore};
+use crate::bucket::{self, DirectBucket, Objects, RecordingStore};
 use crate::checker::{self, Breach};
 use crate::counts::Counts;
 use crate::history::{AppendOutcome, CleanupTopic, History, Recorder};
@@ -143,6 +143,8 @@ struct Simulation<'a> {
     /// The clock of each server, by host.
     clocks: BTreeMap<&'static str, SimulatedClock>,
     objects: Objects,
+    /// Replaces the host of the bucket in seeds with a restart.
+    direct_bucket: Option<Arc<DirectBucket>>,
     recorder: Recorder,
     /// The earliest time of the next clock leap.
     next_leap: Duration,
@@ -175,22 +177,28 @@ impl Simulation<'_> {
         recorder.lock().pipeline.retention = scenario.pipeline.and_then(|pipeline| pipeline.latest.retention);
         recorder.lock().pipeline.last_due = world::last_due();
         let bucket = Arc::new(MemoryStore::new());
-        let store = RecordingStore {
+        let store = || RecordingStore {
             inner: Arc::clone(&bucket),
             recorder: recorder.clone(),
             merge_delay_max: scenario.merge_delay_max,
             entropy: SeededEntropy::new(seed ^ 0x5_10e),
             records_contents: scenario.combined.is_some_and(|features| features.awaits_erasure),
         };
-        let objects: Objects = Arc::new(FaultStore::seeded(store, seed, scenario.store_faults));
-        let of_host = Arc::clone(&objects);
-        sim.host("bucket", move || {
-            let objects = Arc::clone(&of_host);
-            async move { Ok(bucket::run(objects).await?) }
-        });
+        let objects: Objects = Arc::new(FaultStore::seeded(store(), seed, scenario.store_faults));
+        let direct_bucket = scenario.restart().map(|_| DirectBucket::new(store()));
+        if direct_bucket.is_none() {
+            let of_host = Arc::clone(&objects);
+            sim.host("bucket", move || {
+                let objects = Arc::clone(&of_host);
+                async move { Ok(bucket::run(objects).await?) }
+            });
+        }
+
         let nodes: Vec<NodeHost> = (1..)
-            .zip(scenario.progress.as_ref().map_or_else(|| NODES.to_vec(), Progress::nodes))
-            .map(|(number, name)| NodeHost::new(name, seed.wrapping_add(number), scenario))
+            .zip(scenario.progress.as_ref().map_or_else(|| NODES.to_vec(), Progress::node_hosts))
+            .map(|(number, name)| {
+                NodeHost::new(name, seed.wrapping_add(number), scenario, direct_bucket.clone())
+            })
             .collect();
         let mut clocks: BTreeMap<_, _> = nodes.iter().map(|node| (node.name, node.clock.clone())).collect();
         let mut processes = BTreeMap::new();
@@ -206,7 +214,7 @@ impl Simulation<'_> {
             add_server(node.name, Box::new(move || Box::pin(node.clone().run())));
         }
         for name in FRONTENDS {
-            let frontend = FrontendHost::new(name, scenario, bug);
+            let frontend = FrontendHost::new(name, scenario, bug, direct_bucket.clone());
             clocks.insert(name, frontend.clock.clone());
             add_server(name, Box::new(move || Box::pin(frontend.clone().run())));
         }
@@ -220,6 +228,7 @@ impl Simulation<'_> {
             nodes,
             clocks,
             objects,
+            direct_bucket,
             recorder,
             next_leap: Duration::ZERO,
             disks: MetadataDisks::Available,

@@ -13,6 +13,7 @@ mod operations;
 mod outage;
 pub(crate) mod pipeline;
 pub(crate) mod progress;
+pub(crate) mod restart;
 pub(crate) mod tables;
 
 use std::fmt;
@@ -308,7 +309,7 @@ impl Scenario {
     }
 
     pub(crate) fn draw(seed: u64) -> Self {
-        if let Some(scenario) = Self::draw_progress(seed) {
+        if let Some(scenario) = Self::draw_restart(seed).or_else(|| Self::draw_progress(seed)) {
             return scenario;
         }
         if let Some(scenario) = Self::draw_pipeline(seed) {

@@ -1,6 +1,7 @@
 //! The environment of a simulated host: network, clocks and random numbers.
 
 pub(crate) mod resets;
+pub(crate) mod services;
 
 use std::fmt;
 use std::io;

@@ -21,8 +21,8 @@ pub(super) fn check(history: &ProgressHistory, breaches: &mut Vec<Breach>) {
         add(Promise::Progress, format!("{terms} new terms, limit {}", history.terms_max));
     }
 
-    for response in &history.wrong_responses {
-        add(Promise::Progress, response.clone());
+    for failure in &history.failures {
+        add(Promise::Progress, failure.clone());
     }
 
     for (lease, next) in history.leases.iter().zip(history.leases.iter().skip(1)) {

@@ -16,10 +16,10 @@ pub(crate) struct ProgressHistory {
     /// When the healthy nodes first reported each term, and each leader.
     pub(crate) terms: Vec<Term>,
     pub(crate) leases: Vec<GrantedLease>,
-    /// The operator's commands with their times and responses.
+    /// The operator's commands and observations, with their times.
     pub(crate) commands: Vec<String>,
-    /// Responses to the operator that were late or untrue.
-    pub(crate) wrong_responses: Vec<String>,
+    /// Responses to the operator that were late or untrue, and frontends that have not recovered from a restart.
+    pub(crate) failures: Vec<String>,
 }
 
 /// Work that must continue.

@@ -78,7 +78,7 @@ impl ProgressRun {
         }
     }
 
-    fn record_term(&self, status: &ClusterStatus) {
+    pub(super) fn record_term(&self, status: &ClusterStatus) {
         let leader = status.nodes.iter().find(|node| Some(node.node) == status.leader);
         let leader = leader.and_then(|node| node.address.split(':').next()).map(str::to_owned);
         let mut history = self.recorder.lock();

@@ -11,7 +11,7 @@ use crate::scenario::{FRONTENDS, Fault, LEAP, LEAP_INTERVAL_MIN, NODES};
 use crate::world::resets;
 
 /// The size that simulated disks report.
-const DISK_BYTES: u64 = 1 << 30;
+pub(super) const DISK_BYTES: u64 = 1 << 30;
 
 #[derive(Debug)]
 pub(super) struct PendingRecovery {

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use carnax_metadata_node::{MemoryNodeDisk, Space};
 use tokio::sync::mpsc;
 
 use super::Simulation;
+use super::faults::DISK_BYTES;
+use crate::bucket::DirectBucket;
 use crate::progress::Step;
 use crate::scenario::progress::{LastingFault, LinkFault, Progress, SPARE};
 use crate::world::resets;
@@ -22,6 +25,7 @@ impl Simulation<'_> {
         if has_spare {
             self.kill(SPARE);
         }
+        plan.node_hosts().into_iter().skip(plan.nodes().len()).for_each(|new_node| self.kill(new_node));
 
         while !self.step()? {
             match requested.try_recv() {
@@ -36,6 +40,10 @@ impl Simulation<'_> {
                     self.nodes.iter().for_each(|node| node.disk().raft.set_fsync_delay(plan.sync));
                     plan.faults.iter().for_each(|fault| self.inject_lasting(plan, fault));
                 }
+                Ok(Step::Start(host)) => self.restart(host),
+                Ok(Step::Kill(host)) => self.kill(host),
+                Ok(Step::Retire(host)) => self.inject_lasting(plan, &LastingFault::Killed(host)),
+                Ok(Step::RepairStore) => self.direct_bucket().repair(),
                 Ok(Step::StartSpare) | Err(_) => {}
             }
         }
@@ -59,16 +67,23 @@ impl Simulation<'_> {
                 self.set_paused(host, true);
             }
             LastingFault::Restarted(host) => self.restart(host),
-            LastingFault::SlowDisk(host, sync) => self.set_sync(host, sync),
-            LastingFault::HangingDisk(host) => self.set_sync(host, HANGING_SYNC),
+            LastingFault::SlowDisk(host, sync) => self.disk(host).raft.set_fsync_delay(sync),
+            LastingFault::HangingDisk(host) => self.disk(host).raft.set_fsync_delay(HANGING_SYNC),
+            LastingFault::FullDisk(host) => self.disk(host).set_space(Space { free: 0, total: DISK_BYTES }),
             LastingFault::WrongClock(host, seconds) => self.clocks[host].set_skew(seconds * 1_000),
+            LastingFault::WrongStoreClock(seconds) => self.direct_bucket().set_clock_error(seconds),
+            LastingFault::Requests(fault) => self.direct_bucket().fail(fault),
+            // The operator does that.
+            LastingFault::NodesReplaced => {}
         }
     }
 
-    fn set_sync(&self, host: &str, sync: Duration) {
-        for node in self.nodes.iter().filter(|node| node.name == host) {
-            node.disk().raft.set_fsync_delay(sync);
-        }
+    fn disk(&self, host: &str) -> MemoryNodeDisk {
+        self.nodes.iter().find(|node| node.name == host).expect("only nodes have disk faults").disk()
+    }
+
+    fn direct_bucket(&self) -> &DirectBucket {
+        self.direct_bucket.as_ref().expect("only seeds with a restart have lasting faults of the store")
     }
 
     fn break_links(&self, host: &str, fault: LinkFault, others: &[&str]) {

@@ -94,6 +94,8 @@ pub enum Feature {
     WrongClocks,
     /// Faults of a minority that never end, with bounds on waits and elections; all seeds from 22,000,000 to 22,999,999
     Progress,
+    /// One lasting fault and a restart of any or all servers; all seeds from 39,000,000 to 39,999,999
+    Restarts,
     /// A primary, a standby and their operators; all seeds from 40,000,000 to 40,999,999
     Failover,
     /// The same with two operators at once
@@ -123,7 +125,7 @@ impl Feature {
             return scenario.has_wrong_clocks();
         }
         if scenario.progress.is_some() {
-            return self == Self::Progress;
+            return self == if scenario.restart().is_some() { Self::Restarts } else { Self::Progress };
         }
         if let Some(features) = scenario.combined {
             let mut cleanups = scenario.tables.iter().flat_map(|tables| [tables.latest, tables.events]);

@@ -8,7 +8,9 @@ use std::time::Duration;
 use carnax_object_store::FaultRates;
 
 use super::operations::{Operations, seconds};
+use super::restart::{NEW_NODES, Restart};
 use super::{FRONTENDS, InlineLimits, LOG_ENTRIES_KEPT, NODES, Scenario};
+use crate::bucket::requests::RequestFault;
 use crate::history::Retention;
 use crate::world::SplitMix;
 
@@ -34,7 +36,7 @@ const COMMANDS_PER_SEED: usize = 4;
 /// The clients end a seed long before.
 const DURATION_MAX: Duration = Duration::from_secs(3_600);
 
-type Host = &'static str;
+pub(crate) type Host = &'static str;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
@@ -49,6 +51,8 @@ pub(crate) struct Progress {
     pub(crate) commands: Vec<Command>,
     /// Whether the operator starts before the cluster has recovered. A command can then hide a stall.
     pub(crate) has_early_commands: bool,
+    /// Replaces the commands and the other clients.
+    pub(crate) restart: Option<Restart>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,8 +68,14 @@ pub(crate) enum LastingFault {
     Restarted(Host),
     SlowDisk(Host, Duration),
     HangingDisk(Host),
+    FullDisk(Host),
     /// The error of the wall clock in seconds.
     WrongClock(Host, i64),
+    /// The same for the object store.
+    WrongStoreClock(i64),
+    Requests(RequestFault),
+    /// The operator moves all nodes to new addresses.
+    NodesReplaced,
 }
 
 /// Inbound and outbound refer to who opens a connection, as in a firewall. The opposite connections work.
@@ -109,12 +119,16 @@ impl Scenario {
         }
 
         let progress = Progress::draw(random);
+        Some(Self::with_progress(seed, progress, random))
+    }
+
+    pub(super) fn with_progress(seed: u64, progress: Progress, random: &mut SplitMix) -> Self {
         let has_upgrade = progress.commands.contains(&Command::Upgrade);
         let inline =
             InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000, is_rate_of_nodes: false };
         let mut base = Self::draw_base(seed);
         base.log.entries_kept = random.pick(&LOG_ENTRIES_KEPT);
-        Some(Self {
+        Self {
             faults_end: DURATION_MAX,
             tick: Duration::from_millis(10),
             latency_max_ms: base.latency_max_ms.min(20),
@@ -128,7 +142,31 @@ impl Scenario {
             inline: random.chance(400).then_some(inline),
             progress: Some(progress),
             ..base
-        })
+        }
+    }
+}
+
+impl LastingFault {
+    /// The server that has the fault.
+    pub(crate) fn host(&self) -> Option<Host> {
+        match *self {
+            Self::Links(host, ..)
+            | Self::Killed(host)
+            | Self::PoweredOff(host)
+            | Self::Paused(host)
+            | Self::Restarted(host)
+            | Self::SlowDisk(host, _)
+            | Self::HangingDisk(host)
+            | Self::FullDisk(host)
+            | Self::WrongClock(host, _) => Some(host),
+            Self::Requests(fault) => fault.server,
+            Self::WrongStoreClock(_) | Self::NodesReplaced => None,
+        }
+    }
+
+    /// Whether the process of a server never runs again.
+    pub(crate) fn stops(&self, server: Host) -> bool {
+        matches!(self, Self::Killed(host) | Self::PoweredOff(host) | Self::Paused(host) if *host == server)
     }
 }
 
@@ -139,8 +177,14 @@ impl Progress {
         self.voters.iter().copied().chain(spare).collect()
     }
 
+    /// The same, and the nodes that replace them.
+    pub(crate) fn node_hosts(&self) -> Vec<Host> {
+        let is_replaced = self.faults.contains(&LastingFault::NodesReplaced);
+        self.nodes().into_iter().chain(NEW_NODES.into_iter().filter(|_| is_replaced)).collect()
+    }
+
     pub(crate) fn servers_except(&self, host: Host) -> Vec<Host> {
-        self.nodes().into_iter().chain(FRONTENDS).filter(|other| *other != host).collect()
+        self.node_hosts().into_iter().chain(FRONTENDS).filter(|other| *other != host).collect()
     }
 
     /// The longest time without an append or without a read.
@@ -154,16 +198,18 @@ impl Progress {
     }
 
     /// The number of terms that may begin during the faults. Each faulty node may win once, votes may be split, and a
-    /// transfer may have to be undone. With slow syncs, rounds fail until the timeouts have grown.
+    /// transfer, restart or replacement may have to be undone. With slow syncs, rounds fail until the timeouts have grown.
     pub(crate) fn terms_max(&self) -> u64 {
+        let restarts = self.restart.as_ref().map_or(0, |restart| restart.servers.len());
+        let replacements = self.node_hosts().len() - self.nodes().len();
         let transfers = self.commands.iter().filter(|it| matches!(it, Command::TransferLeader(_))).count();
-        let terms = (2 + self.faulty.len() + 3 * transfers) as u64;
+        let terms = (2 + self.faulty.len() + 3 * (transfers + restarts + replacements)) as u64;
         if self.sync.is_zero() { terms } else { 2 * terms }
     }
 
     fn draw(random: &mut SplitMix) -> Self {
         let voters = &VOTERS[..random.pick(&[3, 5])];
-        let order = shuffled(random, voters.to_vec());
+        let order = random.shuffled(voters.to_vec());
         let faulty = order[..if random.chance(800) { voters.len() / 2 } else { 1 }].to_vec();
         let has_slow_syncs = random.chance(120);
         let leader = if has_slow_syncs || random.chance(700) { faulty[0] } else { random.pick(voters) };
@@ -175,6 +221,7 @@ impl Progress {
             sync: if has_slow_syncs { Duration::from_secs(1 + random.below(5)) } else { Duration::ZERO },
             faulty,
             faults: Vec::new(),
+            restart: None,
         };
 
         if has_slow_syncs {
@@ -233,6 +280,10 @@ impl Progress {
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { voters, leader, faults, sync, commands, .. } = self;
+        if let Some(restart) = &self.restart {
+            return f.write_str(&format!("leader {leader}, faults {faults:?}, {restart:?}").replace('"', ""));
+        }
+
         let early = if self.has_early_commands { "early " } else { "" };
         let lists = format!("faults {faults:?}, {early}commands {commands:?}").replace('"', "");
         write!(f, "{} voters, leader {leader}, syncs of {sync:?}, {lists}", voters.len())
@@ -260,23 +311,16 @@ fn draw_commands(random: &mut SplitMix, voters: &[Host], faulty: &[Host]) -> Vec
         Command::AddNode,
         Command::RemoveNode(random.pick(if can_spare_healthy_voter { voters } else { faulty })),
     ];
-    let mut commands = shuffled(random, all);
+    let mut commands = random.shuffled(all);
     commands.truncate(COMMANDS_PER_SEED);
     // After a removal, the leader would promote the spare node without a command.
     commands.sort_by_key(|command| *command != Command::AddNode);
     commands
 }
 
-fn shuffled<T>(random: &mut SplitMix, mut items: Vec<T>) -> Vec<T> {
-    for last in 1..items.len() {
-        items.swap(last, random.index(last + 1));
-    }
-    items
-}
-
 /// At least one of the hosts.
 fn some_of(random: &mut SplitMix, hosts: Vec<Host>) -> Vec<Host> {
-    let mut hosts = shuffled(random, hosts);
+    let mut hosts = random.shuffled(hosts);
     hosts.truncate(1 + random.index(hosts.len()));
     hosts.sort_unstable();
     hosts
