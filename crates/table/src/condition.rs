@@ -67,11 +67,6 @@ impl Table {
         }
     }
 
-    /// Whether its owner has accepted a doubt about its keys.
-    pub fn accepts_keys(&self) -> bool {
-        self.progress.accepts_keys
-    }
-
     /// Returns this table without its doubts about keys. Only its owner knows the lengths of the keys whose rows may be gone,
     /// and whether each partition has keys of its own.
     pub fn with_accepted_keys(&self, partition_count: u32) -> Self {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::TopicRef;
-use carnax_table::{Change, Confirmation, Doubt, Removal, RepairRefusal, Review, Table};
+use carnax_table::{Change, Confirmation, Doubt, Placement, Removal, RepairRefusal, Review, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
@@ -128,7 +128,7 @@ impl Tables {
             let table = self.metadata(&first, first.table.version).await?;
             first.has_confused_keys(&table)
                 || table.key_doubt(name.as_str()).is_some()
-                || table.accepts_keys()
+                || matches!(table.placement(), Some(Placement::Accepted { .. }))
         };
         if !first.is_cdc && !accepts_keys {
             let detail = format!("table {name} has no source to be repaired from: its table.mode is not cdc");

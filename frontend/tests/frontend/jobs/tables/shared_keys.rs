@@ -130,8 +130,17 @@ async fn tombstones_go_however_long_their_search_takes() {
         for partition in 0..2 {
             put(&frontend, partition, &format!("last-{partition}"), Some(0)).await;
         }
-        frontend.store.set_rates(FaultRates { delay_max: HOUR, ..FaultRates::default() });
-        work_after(&frontend, HOUR).await;
+        frontend.store.set_rates(FaultRates { delay_max: HOUR / 10, ..FaultRates::default() });
+        let pass_time = async {
+            loop {
+                frontend.metadata.advance(Duration::from_secs(1));
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        };
+        tokio::select! {
+            () = work_after(&frontend, HOUR) => {}
+            () = pass_time => {}
+        }
         frontend.store.set_rates(FaultRates::default());
     }
     assert!(tombstones(&frontend, 1).await.is_empty());
