@@ -40,6 +40,7 @@ MEASUREMENTS = {
     "mirror": "testing/mirrors/benchmark.py {programs} --megabytes 5",
     "paused-frontend": "testing/faults/paused_frontend.py {programs} --kill-after 15",
     "read-back": "testing/faults/read_back.py {programs} --topics 200 --seconds 5 --snapshot-log-bytes 10000",
+    "rolling-restart": "testing/faults/rolling_restart.py {programs} --rounds 1 --down-seconds 2",
     "scale": "{programs}/carnax-scale minutes=1 kib_per_second=10240 partitions=100 producers=10",
     "secured": "testing/acceptance/benchmark/secured.py {programs} --seconds 5 --rate 100",
     "standby": "testing/standby/benchmark.py {programs} --rate 2 --seconds 10 --megabytes 5",
