@@ -119,6 +119,7 @@ impl NodeHost {
             http_listen: format!("{}:7101", self.name),
             bootstrap: node_addresses(services::configured_nodes(self.voters)),
             backup: self.backup.clone(),
+            override_bucket: services::overrides_bucket(),
             feature_level_max: self.is_old().then_some(self.old_level.0),
             upgrade_wait: if self.raises_level { UPGRADE_WAIT } else { defaults.upgrade_wait },
             tls: plaintext(),

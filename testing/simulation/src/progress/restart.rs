@@ -1,13 +1,14 @@
 //! The clients of a seed with one lasting fault and a restart.
 //!
 //! ```text
-//! set up ─▶ fault ─▶ restart ─▶ each frontend serves, twice ─────────────────────────▶ final reads
-//!                               └─ or its status names the cause ─▶ repair ─▶ serves ─┘
+//! set up ─▶ fault ─▶ restart ─▶ each frontend serves, twice ─────────────────────────────────────▶ final reads
+//!                               └─ or its status names the cause ─▶ override or repair ─▶ serves ─┘
 //! ```
 
 mod probe;
 mod rollout;
 
+use std::error::Error;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
@@ -18,7 +19,7 @@ use super::{ProgressRun, Step};
 use crate::clients::{self, KEEP_ALL, create_topic, retry};
 use crate::history::progress::Activity;
 use crate::hosts::HostResult;
-use crate::scenario::progress::LastingFault;
+use crate::scenario::progress::{Host, LastingFault};
 use crate::scenario::restart::{Expectation, Restart};
 use crate::scenario::{FRONTENDS, INPUT, RECOVERY_TIMEOUT};
 use crate::world::{SplitMix, now};
@@ -38,13 +39,12 @@ impl ProgressRun {
         let mut seeds = SplitMix(self.scenario.seed ^ 0xc11e);
         let mut probes = Vec::new();
         for frontend in FRONTENDS {
-            let expectation = restart.expectation(self.fault(), frontend);
-            probes.push(Probe::new(self, frontend, expectation, seeds.next())?);
+            probes.push(Probe::new(self, frontend, seeds.next())?);
         }
         let set_up = timeout(RECOVERY_TIMEOUT, Box::pin(self.set_up_restart(restart, &probes)));
         set_up.await.map_err(|_| "the setup timed out")??;
 
-        probes.retain(|probe| probe.expectation != Expectation::Nothing);
+        probes.retain(|probe| restart.expectation(self.fault(), probe.frontend) != Expectation::Nothing);
         let result = tokio::select! {
             biased;
             result = Box::pin(self.restart_and_check(restart, &probes)) => result,
@@ -94,7 +94,8 @@ impl ProgressRun {
         sleep(restart.delay).await;
 
         Box::pin(self.roll_out(restart)).await?;
-        let mut outcomes = try_join_all(probes.iter().map(Probe::check)).await?;
+        let expectation = |frontend| restart.expectation(self.fault(), frontend);
+        let mut outcomes = check(probes, expectation).await?;
         if restart.must_not_pause(self.fault()) {
             let progress = &mut self.recorder.lock().progress;
             progress.limits.insert(Activity::Append, PAUSE_MAX + WRITE_INTERVAL);
@@ -103,13 +104,21 @@ impl ProgressRun {
 
         if outcomes.contains(&Outcome::Serves) {
             sleep(HOLD).await;
-            outcomes = try_join_all(probes.iter().map(Probe::check)).await?;
+            outcomes = check(probes, expectation).await?;
         }
+
+        let may_override = restart.tries_override && restart.obstacle_of_nodes(self.fault()).is_some();
+        if may_override && outcomes.contains(&Outcome::NamesCause) {
+            self.override_bucket().await?;
+            outcomes =
+                check(probes, |frontend| restart.expectation_of_frontend(self.fault(), frontend)).await?;
+        }
+
         if outcomes.contains(&Outcome::NamesCause) {
             self.steps.send(Step::RepairStore).await?;
             self.recorder.count("repairs");
             self.note("the object store is repaired");
-            try_join_all(probes.iter().map(Probe::check_after_repair)).await?;
+            check(probes, |_| Expectation::Serves).await?;
         }
         Ok(())
     }
@@ -129,4 +138,11 @@ impl ProgressRun {
     fn note(&self, event: &str) {
         self.recorder.lock().progress.commands.push(format!("{:.1?}: {event}", now()));
     }
+}
+
+async fn check(
+    probes: &[Probe<'_>],
+    expectation: impl Fn(Host) -> Expectation,
+) -> Result<Vec<Outcome>, Box<dyn Error>> {
+    try_join_all(probes.iter().map(|probe| probe.check(expectation(probe.frontend)))).await
 }

@@ -200,7 +200,10 @@ impl Progress {
     /// The number of terms that may begin during the faults. Each faulty node may win once, votes may be split, and a
     /// transfer, restart or replacement may have to be undone. With slow syncs, rounds fail until the timeouts have grown.
     pub(crate) fn terms_max(&self) -> u64 {
-        let restarts = self.restart.as_ref().map_or(0, |restart| restart.servers.len());
+        let restarts = self
+            .restart
+            .as_ref()
+            .map_or(0, |restart| restart.servers.len() + usize::from(restart.tries_override));
         let replacements = self.node_hosts().len() - self.nodes().len();
         let transfers = self.commands.iter().filter(|it| matches!(it, Command::TransferLeader(_))).count();
         let terms = (2 + self.faulty.len() + 3 * (transfers + restarts + replacements)) as u64;

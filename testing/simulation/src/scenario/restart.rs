@@ -33,6 +33,8 @@ pub(crate) struct Restart {
     pub(crate) procedure: Procedure,
     /// Whether the servers are asked to stop before they are killed.
     pub(crate) is_graceful: bool,
+    /// Whether the operator tries `--override-bucket` before the repair, where the option applies.
+    pub(crate) tries_override: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +61,7 @@ impl Scenario {
             voters: &NODES,
             leader: faulty_node.filter(|_| random.chance(700)).unwrap_or_else(|| random.pick(&NODES)),
             faulty: faulty_node.into_iter().collect(),
-            restart: Some(Restart::draw(random, fault.as_ref())),
+            restart: Some(Restart::draw(seed, random, fault.as_ref())),
             faults: fault.into_iter().collect(),
             sync: Duration::ZERO,
             commands: Vec::new(),
@@ -84,7 +86,7 @@ impl Restart {
         self.is_busy && self.procedure == Procedure::RollingWhenReady && is_harmless(fault)
     }
 
-    fn draw(random: &mut SplitMix, fault: Option<&LastingFault>) -> Self {
+    fn draw(seed: u64, random: &mut SplitMix, fault: Option<&LastingFault>) -> Self {
         let nodes = if fault == Some(&LastingFault::NodesReplaced) { NEW_NODES } else { NODES };
         let all = [nodes.as_slice(), &FRONTENDS].concat();
         let tests_pause = is_harmless(fault) && random.chance(500);
@@ -116,6 +118,7 @@ impl Restart {
             servers: random.shuffled(servers),
             procedure,
             is_graceful: procedure == Procedure::RollingWhenReady || random.chance(500),
+            tries_override: SplitMix(seed ^ 0x0e_221de).chance(500),
         }
     }
 }

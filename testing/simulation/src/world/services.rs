@@ -1,6 +1,7 @@
 //! The service manager of the servers: it asks them to stop, and has their settings.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -8,6 +9,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// The last process of each host. There is one simulation per process.
 static SERVICES: Mutex<BTreeMap<&str, Service>> = Mutex::new(BTreeMap::new());
 static NEW_NODES: OnceLock<&[&str]> = OnceLock::new();
+static OVERRIDES_BUCKET: AtomicBool = AtomicBool::new(false);
 
 #[derive(Debug, Clone, Default)]
 struct Service {
@@ -38,6 +40,15 @@ pub(crate) fn configure_nodes(nodes: &'static [&'static str]) {
 
 pub(crate) fn configured_nodes(initial: &'static [&'static str]) -> &'static [&'static str] {
     NEW_NODES.get().copied().unwrap_or(initial)
+}
+
+/// Adds `--override-bucket` to the nodes that start from now on.
+pub(crate) fn override_bucket() {
+    OVERRIDES_BUCKET.store(true, Ordering::Relaxed);
+}
+
+pub(crate) fn overrides_bucket() -> bool {
+    OVERRIDES_BUCKET.load(Ordering::Relaxed)
 }
 
 fn services() -> MutexGuard<'static, BTreeMap<&'static str, Service>> {

@@ -28,8 +28,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Probe<'a> {
     run: &'a ProgressRun,
-    frontend: Host,
-    pub(super) expectation: Expectation,
+    pub(super) frontend: Host,
     pub(super) client: Client,
     values: RefCell<SplitMix>,
 }
@@ -41,25 +40,16 @@ pub(super) enum Outcome {
 }
 
 impl<'a> Probe<'a> {
-    pub(super) fn new(
-        run: &'a ProgressRun,
-        frontend: Host,
-        expectation: Expectation,
-        seed: u64,
-    ) -> Result<Self, Box<dyn Error>> {
+    pub(super) fn new(run: &'a ProgressRun, frontend: Host, seed: u64) -> Result<Self, Box<dyn Error>> {
         let client = clients::client_with_timeout(frontend, seed, run.plan.wait_max() / ATTEMPTS_MIN)?;
-        Ok(Self { run, frontend, expectation, client, values: RefCell::new(SplitMix(seed)) })
+        Ok(Self { run, frontend, client, values: RefCell::new(SplitMix(seed)) })
     }
 
-    pub(super) async fn check(&self) -> Result<Outcome, Box<dyn Error>> {
-        match self.expectation {
+    pub(super) async fn check(&self, expectation: Expectation) -> Result<Outcome, Box<dyn Error>> {
+        match expectation {
             Expectation::ServesOrNames(cause) => self.wait(Some(cause), "does not name the cause").await,
             Expectation::Serves | Expectation::Nothing => self.wait(None, "does not serve").await,
         }
-    }
-
-    pub(super) async fn check_after_repair(&self) -> HostResult {
-        self.wait(None, "does not serve after the repair").await.map(drop)
     }
 
     pub(super) async fn append(&self) -> HostResult {
@@ -90,6 +80,7 @@ impl<'a> Probe<'a> {
                 let line = self.first_line().await;
                 if cause.is_some_and(|cause| names(&line, cause)) {
                     self.run.note(&format!("{frontend} reports {line}"));
+                    self.run.recorder.count("causes named");
                     return Ok(Outcome::NamesCause);
                 }
                 if is_late {

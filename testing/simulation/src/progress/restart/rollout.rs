@@ -21,6 +21,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// The operator then continues, because a faulty server may never be ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(6);
 const ROLLING_PAUSE: Duration = Duration::from_millis(1_500);
+const OVERRIDE_WAIT: Duration = Duration::from_secs(10);
 const DOWNTIME: Duration = Duration::from_secs(3_600);
 
 impl ProgressRun {
@@ -71,6 +72,21 @@ impl ProgressRun {
         }
 
         services::configure_nodes(&NEW_NODES);
+        Ok(())
+    }
+
+    /// Follows "The bucket keeps the nodes from starting" in `docs/operate/rules.md`.
+    pub(super) async fn override_bucket(&self) -> HostResult {
+        services::override_bucket();
+        self.stop(&NODES, false).await?;
+        for node in NODES {
+            self.steps.send(Step::Start(node)).await?;
+        }
+
+        self.recorder.count("overrides");
+        self.note("started the nodes with --override-bucket");
+        // They vote only afterwards, and report the obstacle until then.
+        sleep(OVERRIDE_WAIT).await;
         Ok(())
     }
 

@@ -56,31 +56,54 @@ pub(crate) enum Cause {
 
 impl Restart {
     pub(crate) fn expectation(&self, fault: Option<&LastingFault>, frontend: Host) -> Expectation {
+        match (self.expectation_of_frontend(fault, frontend), self.obstacle_of_nodes(fault)) {
+            (Expectation::Serves, Some(cause)) => Expectation::ServesOrNames(cause),
+            (expectation, _) => expectation,
+        }
+    }
+
+    /// The expectation if nothing stops the nodes, as with `--override-bucket`.
+    pub(crate) fn expectation_of_frontend(
+        &self,
+        fault: Option<&LastingFault>,
+        frontend: Host,
+    ) -> Expectation {
+        let is_needed = |fault: &RequestFault| match fault.server {
+            Some(server) => server == frontend,
+            None => {
+                fails(fault, &RECORDS) || (self.servers.contains(&frontend) && fails(fault, &FRONTEND_START))
+            }
+        };
+
         match fault {
             Some(fault) if fault.stops(frontend) => Expectation::Nothing,
             Some(LastingFault::Links(host, ..)) if *host == frontend => Expectation::Nothing,
-            Some(LastingFault::Requests(fault)) if self.needs(fault, frontend) => {
+            Some(LastingFault::Requests(fault)) if is_needed(fault) => {
                 Expectation::ServesOrNames(Cause::ObjectStore)
-            }
-            // A late store looks the same as nodes whose clocks have jumped while they were down.
-            Some(LastingFault::WrongStoreClock(..0)) if self.procedure == Procedure::AfterDowntime => {
-                Expectation::ServesOrNames(Cause::Clock)
             }
             _ => Expectation::Serves,
         }
     }
 
-    /// Whether a frontend depends on one of the failing requests.
-    fn needs(&self, fault: &RequestFault, frontend: Host) -> bool {
-        if let Some(server) = fault.server {
-            return server == frontend;
-        }
-
-        let fails = |requests: &[Request]| requests.iter().any(|(verb, kind)| fault.covers(*verb, *kind));
+    /// What keeps the nodes from continuing safely by themselves.
+    pub(crate) fn obstacle_of_nodes(&self, fault: Option<&LastingFault>) -> Option<Cause> {
         let restarted_nodes = self.servers.iter().filter(|server| !FRONTENDS.contains(server)).count();
-        fails(&RECORDS)
-            || (self.servers.contains(&frontend) && fails(&FRONTEND_START))
-            || (restarted_nodes > NODES.len() / 2 && fails(&MAJORITY_START))
-            || (self.procedure == Procedure::AfterDowntime && fails(&STORE_TIME))
+        let has_new_majority = restarted_nodes > NODES.len() / 2;
+        let has_downtime = self.procedure == Procedure::AfterDowntime;
+
+        match fault? {
+            LastingFault::Requests(fault) if fault.server.is_none() => {
+                let is_needed = (has_new_majority && fails(fault, &MAJORITY_START))
+                    || (has_downtime && fails(fault, &STORE_TIME));
+                is_needed.then_some(Cause::ObjectStore)
+            }
+            // A late store looks the same as nodes whose clocks have jumped while they were down.
+            LastingFault::WrongStoreClock(..0) if has_downtime => Some(Cause::Clock),
+            _ => None,
+        }
     }
+}
+
+fn fails(fault: &RequestFault, requests: &[Request]) -> bool {
+    requests.iter().any(|(verb, kind)| fault.covers(*verb, *kind))
 }
