@@ -69,7 +69,7 @@ struct Arguments {
     failures: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 49] = [
+const BUGS: [(&str, Bug); 52] = [
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
     ("compaction-loses-newest", Bug::Frontend(FrontendBug::CompactionLosesNewest)),
     ("tombstones-ignore-strays", Bug::Frontend(FrontendBug::TombstonesIgnoreStrays)),
@@ -81,6 +81,9 @@ const BUGS: [(&str, Bug); 49] = [
     ("answer-without-quorum", Bug::State(StateBug::AnswerWithoutQuorum)),
     ("ignore-stalled-leader", Bug::State(StateBug::IgnoreStalledLeader)),
     ("vote-without-bucket", Bug::State(StateBug::VoteWithoutBucket)),
+    ("require-archived-term", Bug::State(StateBug::RequireArchivedTerm)),
+    ("lead-while-unfit", Bug::State(StateBug::LeadWhileUnfit)),
+    ("store-clock-stops-appends", Bug::State(StateBug::StoreClockStopsAppends)),
     ("follow-without-witness", Bug::State(StateBug::FollowWithoutWitness)),
     ("retire-too-much", Bug::State(StateBug::RetireTooMuch)),
     ("reuse-offsets", Bug::State(StateBug::ReuseOffsets)),

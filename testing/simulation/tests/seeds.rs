@@ -10,6 +10,8 @@ mod bugs;
 mod conservation;
 #[path = "seeds/failover.rs"]
 mod failover;
+#[path = "seeds/restarts.rs"]
+mod restarts;
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output};

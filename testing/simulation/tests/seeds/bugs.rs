@@ -33,7 +33,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 52] = [
+const BUGS: [Bug; 55] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -55,6 +55,9 @@ const BUGS: [Bug; 52] = [
     Bug { first_seed: 40_000_000, ..bug_with("vote-without-bucket", "archive", "older-folders") },
     Bug { first_seed: 40_000_005, ..bug_with("vote-without-bucket", "fence", "returning-primary") },
     Bug { first_seed: 40_000_010, ..bug_with("ignore-stalled-leader", NO_PROGRESS, "large-packets") },
+    Bug { first_seed: 39_000_648, ..bug_with("lead-while-unfit", "progress", "restarts") },
+    Bug { first_seed: 39_000_212, ..bug_with("require-archived-term", "progress", "restarts") },
+    Bug { first_seed: 39_000_502, ..bug_with("store-clock-stops-appends", "progress", "restarts") },
     // In the frontends and in maintenance.
     Bug {
         first_seed: 12_000_092,
