@@ -628,6 +628,20 @@ def test_stores(case: str) -> None:
 
 
 @pytest.mark.long
+@cases("minio", "ceph")
+def test_real_stores(case: str) -> None:
+    """Fills MinIO and Ceph, turns on their versioning and rotates their keys, each followed by restarts. It needs --long."""
+    need_modules("botocore")
+    need_programs("nginx", "openssl", "micromamba" if case == "minio" else "apt-get")
+    if os.geteuid() != 0:
+        leave_out("it needs root")
+
+    run("testing/stores/install.sh", case, TARGET / case)
+    settings = [f"STORE_KIND={case}", f"STORE_INSTALLATION={TARGET / case}", "AWS_EC2_METADATA_DISABLED=true"]
+    run("env", *settings, "pytest", "-p", "no:cacheprovider", "--tb=short", "--verbose", "testing/stores/test_faults.py")
+
+
+@pytest.mark.long
 def test_slow_disks() -> None:
     """Checks that ten minutes with busy cores and slow disks cause no election. It needs --long."""
     need_programs("cc")
