@@ -126,15 +126,9 @@ impl BucketCheck {
     /// # Errors
     /// As [`compare`](Self::compare).
     pub async fn confirm_deletion(&self, incarnation: Incarnation) -> Result<(), ObjectStoreError> {
-        let Err(error) = self.confirm(incarnation).await else { return Ok(()) };
-        if FailureCause::find_in(&error.to_string()) != Some(FailureCause::Full) {
-            return Err(error);
-        }
-
-        let own = address(&*self.store, &location(&self.url)).await?;
-        match self.ask_for_mark(Some(own)).await {
-            Ok(BucketMarked { mark: None, .. }) => Ok(()),
-            _ => Err(error),
+        match self.confirm(incarnation).await {
+            Err(error) if self.may_skip_mark(&error.to_string(), FailureCause::Full).await => Ok(()),
+            confirmed => confirmed,
         }
     }
 
@@ -215,10 +209,16 @@ impl BucketCheck {
             unless_at = Some(address(&*self.store, &location(&self.url)).await?);
         }
 
-        let marked = self.ask_for_mark(unless_at).await.map_err(|problem| {
-            self.note_failure(&problem);
-            unanswered(MARKS, &problem.to_string())
-        })?;
+        let marked = match self.ask_for_mark(unless_at).await {
+            Ok(marked) => marked,
+            Err(problem) if self.may_skip_mark(&problem.detail, FailureCause::BrokenConditions).await => {
+                return Ok(());
+            }
+            Err(problem) => {
+                self.note_failure(&problem);
+                return Err(unanswered(MARKS, &problem.to_string()));
+            }
+        };
         let BucketMarked { location, mark: Some(mark) } = marked else { return Ok(()) };
 
         let marks = self.read_document::<Marks>(MARKS).await;
@@ -233,6 +233,16 @@ impl BucketCheck {
              (docs/moving/another-bucket.md). If frontends have used both, first copy the missing objects to the original",
             self.url
         )))
+    }
+
+    /// Whether the `failure` of a mark has this cause, and the leader's bucket has the same URL and endpoint as this one.
+    async fn may_skip_mark(&self, failure: &str, cause: FailureCause) -> bool {
+        if FailureCause::find_in(failure) != Some(cause) {
+            return false;
+        }
+
+        let Ok(own) = address(&*self.store, &location(&self.url)).await else { return false };
+        matches!(self.ask_for_mark(Some(own)).await, Ok(BucketMarked { mark: None, .. }))
     }
 
     async fn ask_for_mark(&self, unless_at: Option<String>) -> Result<BucketMarked, Problem> {

@@ -20,27 +20,23 @@ impl Handle {
         check_contract(self.store(), part, self.0.parts.entropy.next_u128()).await
     }
 
-    /// Writes the marks even if the store refuses every compare-and-swap. A lost update only makes a frontend ask again.
+    /// A store that refuses every compare-and-swap may replace the marks without one. A lost update only makes a frontend ask again.
     pub(super) async fn replace_marks(
         &self,
         version: Option<Version>,
         marks: Bytes,
     ) -> Result<(), ObjectStoreError> {
-        let store = self.store();
-        match store.compare_and_swap(MARKS, version, marks.clone()).await {
-            Err(error @ ObjectStoreError::Diagnosed { cause: FailureCause::BrokenConditions, .. }) => {
-                self.findings().contract_failure.get_or_insert_with(|| error.to_string());
-            }
+        let broken = match self.store().compare_and_swap(MARKS, version, marks.clone()).await {
+            Err(error @ ObjectStoreError::Diagnosed { cause: FailureCause::BrokenConditions, .. }) => error,
             swapped => return swapped.map(drop),
-        }
+        };
+        self.findings().contract_failure.get_or_insert_with(|| broken.to_string());
 
-        // Such a store may ignore the other condition too. Then no frontend finds the document missing.
-        match store.put_if_absent(MARKS, marks.clone().into()).await {
-            Err(ObjectStoreError::AlreadyExists { .. }) => {}
-            put => return put,
+        // The document is never deleted: with suspended versioning, Ceph 16 would refuse to create it again.
+        match self.store().put_if_absent(MARKS, marks.into()).await {
+            Err(ObjectStoreError::AlreadyExists { .. }) => Err(broken),
+            put => put,
         }
-        store.delete_many(&[MARKS.to_owned()]).await.into_iter().collect::<Result<(), _>>()?;
-        store.put_if_absent(MARKS, marks.into()).await
     }
 
     /// Failures without a named cause become a concern only when the backup is overdue.

@@ -48,20 +48,20 @@ fn a_new_leader_checks_its_store_and_is_silent_once_that_passes() {
 }
 
 #[test]
-fn frontends_get_their_marks_from_a_store_that_refuses_every_swap() {
+fn a_mark_that_cannot_be_swapped_names_the_cause_and_keeps_the_earlier_ones() {
     simulate(async {
         let cause = FailureCause::BrokenConditions;
         let cluster = start(1, frequent_backup()).await;
         sleep(MINUTE).await;
         cluster.store.refuse(&[Verb::CompareAndSwap], cause);
+        let node = cluster.channel(0);
 
-        let mut marks = Vec::new();
-        for _ in 0..3 {
-            marks.insert(0, cluster.call(MarkBucket { unless_at: None }).await.unwrap().mark.unwrap());
-        }
+        let first = node.call(MarkBucket { unless_at: None }, MINUTE).await.unwrap().mark.unwrap();
+        let refusal = node.call(MarkBucket { unless_at: None }, MINUTE).await.unwrap_err();
+        assert_eq!(FailureCause::find_in(&refusal.to_string()), Some(cause), "{refusal}");
 
         let (bytes, _) = cluster.store.get(MARKS, GetRange::WholeUpTo(u64::MAX)).await.unwrap();
-        assert_eq!(serde_json::from_slice::<Marks>(&bytes).unwrap().marks, marks);
+        assert_eq!(serde_json::from_slice::<Marks>(&bytes).unwrap().marks, [first]);
         assert!(has_concern(&cluster, cause).await);
     });
 }
