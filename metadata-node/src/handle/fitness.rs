@@ -68,7 +68,7 @@ impl Handle {
 
     /// A refusal with a code of level 17, which frontends of earlier levels cannot decode.
     pub(super) fn refusal(&self, code: ErrorCode, detail: &str) -> Problem {
-        let is_known = self.feature_level() >= FeatureLevel::V0_8;
+        let is_known = self.feature_level() >= FeatureLevel::REFUSAL_CODES;
         Problem::new(if is_known { code } else { ErrorCode::Unavailable }, detail)
     }
 }

@@ -25,8 +25,6 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// How often the leadership and that setting are read.
 const TICK: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the followers of a busy cluster probe the object store, which they need not use otherwise.
-const PROBE_PERIOD: Duration = Duration::from_mins(5);
 
 /// The checks of one uninterrupted leadership.
 struct Checks {
@@ -77,7 +75,7 @@ impl Checks {
         let status = handle.cluster_status();
         let before = handle.agreed_time();
         let own_wall = handle.stamper().own_clocks().wall;
-        let probes_store = self.take_probe(handle.archived());
+        let probes_store = self.take_probe(handle);
         let followers = self.ask_followers(handle, &status, network, probes_store).await;
         let after = handle.agreed_time();
         let wrong_clocks = status.nodes.iter().filter_map(|NodeStatus { node, address, .. }| {
@@ -98,9 +96,11 @@ impl Checks {
         handle.findings().checked = (self.term, concerns);
     }
 
-    fn take_probe(&mut self, archived: LogIndex) -> bool {
+    /// Whether the followers probe the object store now, which they need not use otherwise.
+    fn take_probe(&mut self, handle: &Handle) -> bool {
+        let archived = handle.archived();
         let is_busy = std::mem::replace(&mut self.archived, archived) != archived;
-        let is_due = is_busy && self.last_probe.elapsed() >= PROBE_PERIOD;
+        let is_due = is_busy && self.last_probe.elapsed() >= handle.overdue_after() / 2;
         if is_due {
             self.last_probe = Instant::now();
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use carnax_core::object_key::BOOTSTRAP;
 use carnax_object_store::{FaultStore, ObjectStore, Verb};
+use carnax_rpc::AlterSettings;
 use carnax_rpc::bucket::MarkBucket;
 use carnax_rpc::concern::Kind;
 use carnax_test_support::{simulate, wait_for_ok, wait_until};
@@ -91,7 +92,7 @@ fn leadership_moves_only_to_a_lesser_fault() {
 
             let term = cluster.wait_for_voters(3).await.term;
             drop(cluster.channel(leader).call(MarkBucket { unless_at: None }, TIMEOUT).await);
-            tokio::time::sleep(Duration::from_secs(60)).await;
+            tokio::time::sleep(Duration::from_secs(20)).await;
 
             let expected = if of_others < own { followers[0] } else { leader };
             assert_eq!(cluster.leader().await, expected, "{:?} {:?}", FAULTS[own], FAULTS[of_others]);
@@ -108,16 +109,19 @@ fn a_follower_without_the_store_is_a_concern_of_a_busy_cluster_until_it_has_it_a
         let mut writer = Writer::open(&cluster, "t").await;
         let follower = (cluster.leader().await + 1) % 3;
         stores[follower].deny(&WRITES);
-        for _ in 0..65 {
+        let entries = [("health.overdue.ms".to_owned(), Some("10000".to_owned()))].into();
+        cluster.call(AlterSettings { entries }).await.unwrap();
+        for _ in 0..15 {
             writer.commit(&cluster).await;
-            tokio::time::sleep(Duration::from_secs(5)).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(cluster.concerns(Kind::ObjectStore).await.len(), 1);
 
         stores[follower].deny(&[]);
         wait_until("health", async || cluster.concerns(Kind::ObjectStore).await.is_empty()).await;
+        tokio::time::sleep(Duration::from_secs(6)).await;
         let requests = stores[follower].calls_total();
-        tokio::time::sleep(Duration::from_secs(660)).await;
+        tokio::time::sleep(Duration::from_secs(15)).await;
         assert_eq!(stores[follower].calls_total(), requests, "an idle follower sends no request");
     });
 }

@@ -37,4 +37,6 @@ gates! {
     /// Plans name inline slices without their bytes, which `ReadInlineSlices` returns. Below it, plans end at a limit of
     /// inline bytes, and workers depend on `RepeatedSlices`.
     INLINE_READS = V0_8;
+    /// Nodes refuse with the codes `disk_full` and `clock_uncertain` instead of `unavailable`.
+    REFUSAL_CODES = V0_8;
 }

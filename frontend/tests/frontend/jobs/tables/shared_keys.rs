@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use carnax_core::partitioner::partition_of;
-use carnax_object_store::FaultRates;
+use carnax_object_store::{Fault, Verb};
 use serde_json::{Value, json};
 
-use super::reader::{LOAD, append, configure, describe, load, numbers, start_with_table, work_after};
-use crate::frontend::support::Frontend;
+use super::reader::{LOAD, append, configure, create, describe, load, numbers, start_with_table, work_after};
+use crate::frontend::support::{self, Frontend};
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 const LONG_KEY_BYTES: usize = 500_001;
@@ -119,29 +119,24 @@ async fn keys_that_stay_in_a_partition_of_their_producers_choice_are_ordinary() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn tombstones_go_however_long_their_search_takes() {
-    let frontend = start().await;
-    configure(&frontend, "table.mode", "off").await;
-    for key in keys_in(0, 2).take(2) {
-        put(&frontend, 1, &key, None).await;
-    }
+async fn tombstones_go_however_long_their_round_takes() {
+    let frontend = support::start().await;
+    create(&frontend, "t", json!({"cleanup.policy": "compact", "delete.retention.ms": "1000"})).await;
+    put(&frontend, 1, &keys_in(0, 2).next().unwrap(), None).await;
+    put(&frontend, 1, "last", Some(0)).await;
+    work_after(&frontend, HOUR).await;
+    assert_eq!(tombstones(&frontend, 1).await.len(), 1);
 
-    for _ in 0..4 {
-        for partition in 0..2 {
-            put(&frontend, partition, &format!("last-{partition}"), Some(0)).await;
+    frontend.store.script(Verb::Get, [Fault::delay(HOUR / 10)]);
+    let pass_time = async {
+        loop {
+            frontend.metadata.advance(Duration::from_secs(1));
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        frontend.store.set_rates(FaultRates { delay_max: HOUR / 10, ..FaultRates::default() });
-        let pass_time = async {
-            loop {
-                frontend.metadata.advance(Duration::from_secs(1));
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-        };
-        tokio::select! {
-            () = work_after(&frontend, HOUR) => {}
-            () = pass_time => {}
-        }
-        frontend.store.set_rates(FaultRates::default());
+    };
+    tokio::select! {
+        () = work_after(&frontend, HOUR / 10) => {}
+        () = pass_time => {}
     }
     assert!(tombstones(&frontend, 1).await.is_empty());
 }
