@@ -22,6 +22,7 @@ use crate::startup::bootstrap::{self, BootstrapDocument, BootstrapError};
 const MARKS_KEPT: usize = 256;
 /// After this time, a mark raises a doubt about the bucket. Its caller may give up before it fails.
 const SLOW_MARK: Duration = Duration::from_secs(1);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// Concurrent requests share a write. Dropping the future can leave a mark that no frontend asks for.
@@ -92,8 +93,21 @@ impl Handle {
         checked
     }
 
-    /// Checks the identity, and tries to write the bootstrap document again if it is missing. Only empty nodes need that one.
+    /// Checks the identity, and tries to write the bootstrap document again if it is missing.
     pub(crate) async fn check_documents(&self) -> Result<(), BootstrapError> {
+        self.check_identity().await?;
+
+        // Only empty nodes need this document, so marks must not wait long for it.
+        let failure = match tokio::time::timeout(REPAIR_TIMEOUT, Box::pin(self.repair_bootstrap())).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => format!("{:#}", anyhow::Error::from(error)),
+            Err(_) => format!("timeout after {REPAIR_TIMEOUT:?}"),
+        };
+        log_repeated!(warn, error = failure, "failed to check the bootstrap document");
+        Ok(())
+    }
+
+    async fn repair_bootstrap(&self) -> Result<(), BootstrapError> {
         let status = self.raft().status();
         let voters: Vec<String> =
             status.members.into_iter().filter(|member| member.voter).map(|member| member.address).collect();
@@ -101,17 +115,7 @@ impl Handle {
         let document =
             bootstrap::restored_document(self.cluster(), self.incarnation(), first, self.log_time());
 
-        self.check_identity().await?;
-        if let Err(error) =
-            bootstrap::write_if_missing(self.store(), &BootstrapDocument { voters, ..document }).await
-        {
-            log_repeated!(
-                warn,
-                error = format!("{:#}", anyhow::Error::from(error)),
-                "failed to check the bootstrap document"
-            );
-        }
-        Ok(())
+        bootstrap::write_if_missing(self.store(), &BootstrapDocument { voters, ..document }).await
     }
 
     async fn write_mark(&self) -> Result<u64, BootstrapError> {
