@@ -31,7 +31,8 @@ use crate::clients::{self, KEEP_ALL, create_topic, retry};
 use crate::history::progress::Activity;
 use crate::history::{CleanupTopic, Recorder};
 use crate::hosts::HostResult;
-use crate::scenario::progress::{HEALTHY_FRONTEND, Host, LEASE, OTHER_FRONTEND, Progress};
+use crate::scenario::lasting_fault::Host;
+use crate::scenario::progress::{HEALTHY_FRONTEND, LEASE, OTHER_FRONTEND, Progress};
 use crate::scenario::{GRACE, INPUT, RECOVERY_TIMEOUT, Scenario};
 use crate::world::{SplitMix, now};
 

@@ -9,6 +9,7 @@ pub(crate) mod conservation;
 pub(crate) mod failover;
 mod fault;
 mod feature;
+pub(crate) mod lasting_fault;
 mod operations;
 mod outage;
 pub(crate) mod pipeline;

@@ -19,7 +19,7 @@ use super::{ProgressRun, Step};
 use crate::clients::{self, KEEP_ALL, create_topic, retry};
 use crate::history::progress::Activity;
 use crate::hosts::HostResult;
-use crate::scenario::progress::{Host, LastingFault};
+use crate::scenario::lasting_fault::{Host, LastingFault};
 use crate::scenario::restart::{Expectation, Restart};
 use crate::scenario::{FRONTENDS, INPUT, RECOVERY_TIMEOUT};
 use crate::world::{SplitMix, now};

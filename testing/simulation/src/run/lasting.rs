@@ -9,7 +9,8 @@ use super::Simulation;
 use super::faults::DISK_BYTES;
 use crate::bucket::DirectBucket;
 use crate::progress::Step;
-use crate::scenario::progress::{LastingFault, LinkFault, Progress, SPARE};
+use crate::scenario::lasting_fault::{LastingFault, LinkFault};
+use crate::scenario::progress::{Progress, SPARE};
 use crate::world::resets;
 
 /// Longer than any seed.

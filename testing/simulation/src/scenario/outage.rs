@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use carnax_object_store::FaultRates;
 
+use super::lasting_fault::LastingFault;
 use super::operations::{Operations, PlannedFault, seconds};
-use super::progress::LastingFault;
 use super::{FRONTENDS, Fault, KAFKA_CONSUMERS, NODES, OUTAGE_SEEDS, Pacing, STARTUP, Scenario};
 use crate::world::SplitMix;
 

@@ -7,15 +7,21 @@ use std::time::Duration;
 
 use carnax_object_store::FaultRates;
 
+use super::lasting_fault::{Host, LastingFault, LinkFault};
 use super::operations::{Operations, seconds};
-use super::restart::{NEW_NODES, Restart};
+use super::restart::{NEW_NODES, Restart, select_fault};
 use super::{FRONTENDS, InlineLimits, LOG_ENTRIES_KEPT, NODES, Scenario};
-use crate::bucket::requests::RequestFault;
 use crate::history::Retention;
 use crate::world::SplitMix;
 
 /// All these seeds check progress, and a tenth of the later ones.
 const PROGRESS_SEEDS: Range<u64> = 22_000_000..23_000_000;
+/// All these seeds have a restart, and a tenth of the later ones that no other kind takes.
+const RESTART_SEEDS: Range<u64> = 39_000_000..40_000_000;
+/// Restart seeds lose no message by chance, so a coarse resolution hides little.
+const RESTART_TICK: Duration = Duration::from_millis(20);
+/// The few entries of a restart seed then lead to snapshots, on the disks and in the backup.
+const SHORT_LOG_BYTES: u64 = 800;
 const VOTERS: [&str; 5] = ["node-1", "node-2", "node-3", "node-4", "node-5"];
 /// A healthy learner, which the operator makes a voter.
 pub(crate) const SPARE: &str = "spare";
@@ -36,8 +42,6 @@ const COMMANDS_PER_SEED: usize = 4;
 /// The clients end a seed long before.
 const DURATION_MAX: Duration = Duration::from_secs(3_600);
 
-pub(crate) type Host = &'static str;
-
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     pub(crate) voters: &'static [Host],
@@ -53,42 +57,6 @@ pub(crate) struct Progress {
     pub(crate) has_early_commands: bool,
     /// Replaces the commands and the other clients.
     pub(crate) restart: Option<Restart>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum LastingFault {
-    /// A fault of the links between a host and some others.
-    Links(Host, LinkFault, Vec<Host>),
-    /// The process ends, and its machine refuses connections.
-    Killed(Host),
-    /// The machine does not respond.
-    PoweredOff(Host),
-    Paused(Host),
-    /// The process restarts once, which requires an election if it leads.
-    Restarted(Host),
-    SlowDisk(Host, Duration),
-    HangingDisk(Host),
-    FullDisk(Host),
-    /// The error of the wall clock in seconds.
-    WrongClock(Host, i64),
-    /// The same for the object store.
-    WrongStoreClock(i64),
-    Requests(RequestFault),
-    /// The operator moves all nodes to new addresses.
-    NodesReplaced,
-}
-
-/// Inbound and outbound refer to who opens a connection, as in a firewall. The opposite connections work.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LinkFault {
-    InboundDropped,
-    InboundRefused,
-    OutboundDropped,
-    OutboundRefused,
-    ReceivesNoPackets,
-    SendsNoPackets,
-    Cut,
-    Latency(Duration),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,7 +90,37 @@ impl Scenario {
         Some(Self::with_progress(seed, progress, random))
     }
 
-    pub(super) fn with_progress(seed: u64, progress: Progress, random: &mut SplitMix) -> Self {
+    pub(super) fn draw_restart(seed: u64) -> Option<Self> {
+        let random = &mut SplitMix(seed ^ 0x2e_57a27);
+        if seed < RESTART_SEEDS.start || (seed >= RESTART_SEEDS.end && !random.chance(100)) {
+            return None;
+        }
+
+        let fault = select_fault(seed);
+        let faulty_node = fault.as_ref().and_then(LastingFault::host).filter(|host| NODES.contains(host));
+        let plan = Progress {
+            voters: &NODES,
+            leader: faulty_node.filter(|_| random.chance(700)).unwrap_or_else(|| random.pick(&NODES)),
+            faulty: faulty_node.into_iter().collect(),
+            restart: Some(Restart::draw(seed, random, fault.as_ref())),
+            faults: fault.into_iter().collect(),
+            sync: Duration::ZERO,
+            commands: Vec::new(),
+            has_early_commands: false,
+        };
+
+        let mut scenario = Self { tick: RESTART_TICK, ..Self::with_progress(seed, plan, random) };
+        if random.chance(600) {
+            scenario.log.snapshot_bytes = SHORT_LOG_BYTES;
+        }
+        Some(scenario)
+    }
+
+    pub(crate) fn restart(&self) -> Option<&Restart> {
+        self.progress.as_ref()?.restart.as_ref()
+    }
+
+    fn with_progress(seed: u64, progress: Progress, random: &mut SplitMix) -> Self {
         let has_upgrade = progress.commands.contains(&Command::Upgrade);
         let inline =
             InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000, is_rate_of_nodes: false };
@@ -143,30 +141,6 @@ impl Scenario {
             progress: Some(progress),
             ..base
         }
-    }
-}
-
-impl LastingFault {
-    /// The server that has the fault.
-    pub(crate) fn host(&self) -> Option<Host> {
-        match *self {
-            Self::Links(host, ..)
-            | Self::Killed(host)
-            | Self::PoweredOff(host)
-            | Self::Paused(host)
-            | Self::Restarted(host)
-            | Self::SlowDisk(host, _)
-            | Self::HangingDisk(host)
-            | Self::FullDisk(host)
-            | Self::WrongClock(host, _) => Some(host),
-            Self::Requests(fault) => fault.server,
-            Self::WrongStoreClock(_) | Self::NodesReplaced => None,
-        }
-    }
-
-    /// Whether the process of a server never runs again.
-    pub(crate) fn stops(&self, server: Host) -> bool {
-        matches!(self, Self::Killed(host) | Self::PoweredOff(host) | Self::Paused(host) if *host == server)
     }
 }
 

@@ -1,26 +1,20 @@
-//! Progress seeds with one lasting fault, followed by a restart of some or all servers.
+//! A restart of some or all servers during one lasting fault.
 
 mod expectation;
 mod faults;
 
-use std::ops::Range;
 use std::time::Duration;
 
 pub(crate) use self::expectation::{Cause, Expectation};
-use super::progress::{Host, LastingFault, LinkFault, Progress};
-use super::{FRONTENDS, NODES, Scenario};
+pub(super) use self::faults::select_fault;
+use super::lasting_fault::{Host, LastingFault, LinkFault};
+use super::{FRONTENDS, NODES};
 use crate::world::SplitMix;
 
-/// All these seeds have a restart, and a tenth of the later ones that no other kind takes.
-const RESTART_SEEDS: Range<u64> = 39_000_000..40_000_000;
 /// The successors of [`NODES`].
 pub(crate) const NEW_NODES: [Host; 3] = ["node-4", "node-5", "node-6"];
 /// The slowest link with which a restart that waits for readiness must not pause appends.
 const LATENCY_WITHOUT_PAUSE: Duration = Duration::from_millis(100);
-/// No message is lost by chance, so a coarse resolution hides little.
-const TICK: Duration = Duration::from_millis(20);
-/// The few entries of a seed then lead to snapshots, on the disks and in the backup.
-const SHORT_LOG_BYTES: u64 = 800;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Restart {
@@ -48,45 +42,13 @@ pub(crate) enum Procedure {
     RollingWhenReady,
 }
 
-impl Scenario {
-    pub(super) fn draw_restart(seed: u64) -> Option<Self> {
-        let random = &mut SplitMix(seed ^ 0x2e_57a27);
-        if seed < RESTART_SEEDS.start || (seed >= RESTART_SEEDS.end && !random.chance(100)) {
-            return None;
-        }
-
-        let fault = faults::select(seed);
-        let faulty_node = fault.as_ref().and_then(LastingFault::host).filter(|host| NODES.contains(host));
-        let plan = Progress {
-            voters: &NODES,
-            leader: faulty_node.filter(|_| random.chance(700)).unwrap_or_else(|| random.pick(&NODES)),
-            faulty: faulty_node.into_iter().collect(),
-            restart: Some(Restart::draw(seed, random, fault.as_ref())),
-            faults: fault.into_iter().collect(),
-            sync: Duration::ZERO,
-            commands: Vec::new(),
-            has_early_commands: false,
-        };
-
-        let mut scenario = Self { tick: TICK, ..Self::with_progress(seed, plan, random) };
-        if random.chance(600) {
-            scenario.log.snapshot_bytes = SHORT_LOG_BYTES;
-        }
-        Some(scenario)
-    }
-
-    pub(crate) fn restart(&self) -> Option<&Restart> {
-        self.progress.as_ref()?.restart.as_ref()
-    }
-}
-
 impl Restart {
     /// Whether appends must continue during the restart.
     pub(crate) fn must_not_pause(&self, fault: Option<&LastingFault>) -> bool {
         self.is_busy && self.procedure == Procedure::RollingWhenReady && is_harmless(fault)
     }
 
-    fn draw(seed: u64, random: &mut SplitMix, fault: Option<&LastingFault>) -> Self {
+    pub(super) fn draw(seed: u64, random: &mut SplitMix, fault: Option<&LastingFault>) -> Self {
         let nodes = if fault == Some(&LastingFault::NodesReplaced) { NEW_NODES } else { NODES };
         let all = [nodes.as_slice(), &FRONTENDS].concat();
         let tests_pause = is_harmless(fault) && random.chance(500);

@@ -14,7 +14,7 @@ use crate::hosts::HostResult;
 use crate::http::{Call, Failure};
 use crate::progress::ProgressRun;
 use crate::scenario::INPUT;
-use crate::scenario::progress::Host;
+use crate::scenario::lasting_fault::Host;
 use crate::scenario::restart::{Cause, Expectation};
 use crate::world::{SplitMix, now};
 

@@ -10,7 +10,7 @@ use crate::hosts::HostResult;
 use crate::http::Call;
 use crate::progress::monitor::{address, member};
 use crate::progress::{POLL_INTERVAL, ProgressRun, Step};
-use crate::scenario::progress::Host;
+use crate::scenario::lasting_fault::Host;
 use crate::scenario::restart::{NEW_NODES, Procedure, Restart};
 use crate::scenario::{FRONTENDS, NODES};
 use crate::world::{self, now, services};

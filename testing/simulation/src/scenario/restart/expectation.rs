@@ -10,7 +10,7 @@ use carnax_rpc::standby::FENCE;
 
 use super::{Procedure, Restart};
 use crate::bucket::requests::{ObjectKind, RequestFault};
-use crate::scenario::progress::{Host, LastingFault};
+use crate::scenario::lasting_fault::{Host, LastingFault};
 use crate::scenario::{FRONTENDS, NODES};
 
 type Request = (Verb, ObjectKind);

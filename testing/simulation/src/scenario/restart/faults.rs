@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::LATENCY_WITHOUT_PAUSE;
 use crate::bucket::requests::{ObjectKind, RequestFailure, RequestFault, Verbs};
-use crate::scenario::progress::{Host, LastingFault, LinkFault};
+use crate::scenario::lasting_fault::{Host, LastingFault, LinkFault};
 use crate::scenario::{FRONTENDS, NODES};
 use crate::world::SplitMix;
 
@@ -26,7 +26,7 @@ const SLOW_SYNC: Duration = Duration::from_secs(1);
 const GROUP_SIZE_MIN: usize = 40;
 
 /// Consecutive seeds go through all faults. `None` is a restart without a fault.
-pub(super) fn select(seed: u64) -> Option<LastingFault> {
+pub(crate) fn select_fault(seed: u64) -> Option<LastingFault> {
     let groups = [links(), processes(), disks(), clocks(), store_clocks(), routes(), requests()];
     let groups = groups.map(|group| group.into_iter().map(Some).collect::<Vec<_>>());
 
