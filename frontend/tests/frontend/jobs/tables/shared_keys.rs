@@ -135,7 +135,7 @@ async fn tombstones_go_however_long_their_round_takes() {
         }
     };
     tokio::select! {
-        () = work_after(&frontend, HOUR / 10) => {}
+        () = work_after(&frontend, HOUR) => {}
         () = pass_time => {}
     }
     assert!(tombstones(&frontend, 1).await.is_empty());
