@@ -156,7 +156,7 @@ const CROWDED_EVENTS: [&str; 7] = [
 ];
 
 /// Seeds with wide merge rounds. About one in a hundred has a plan after compaction, and one in forty a plan that erases.
-const WIDE: [u64; 2] = [21_001_756, 21_004_624];
+const WIDE: [u64; 2] = [21_000_953, 21_170_379];
 /// Events that must occur in the seeds above.
 const WIDE_EVENTS: [&str; 6] = [
     "wide plans across aborts",
