@@ -16,6 +16,7 @@ import pytest
 from ceph import Ceph
 from gateway import tls_gateway
 from harness.network import Loopback
+from harness.page import block
 from harness.ports import free_port
 from harness.servers import NODE_PORT, Cluster
 from harness.waiting import wait_for
@@ -116,7 +117,8 @@ def test_a_purge_empties_a_full_store(store: S3Server, cluster: Cluster) -> None
     assert "credentials" not in doctor + str(reasons)
     assert values(cluster) == ["first"] * 2
 
-    cluster.carnax("topic", "delete", "old", "--purge", "--yes")
+    purge = block("operate/object-stores.md#A full store", {"old-events": "old"})
+    cluster.carnax(*purge.split()[1:], "--yes")
     wait_for("free space", lambda: store.stored_bytes() < 1_000_000)
     append(cluster, "kept", "second")
     cluster.wait_until_healthy()
