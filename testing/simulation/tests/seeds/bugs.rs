@@ -39,10 +39,10 @@ const BUGS: [Bug; 55] = [
     bug("skip-from-check", "exactly once", 2_000_034),
     bug("give-before-release", "groups", 2_000_006),
     // With debug assertions, openraft finds this bug itself.
-    bug("skip-fsync", "", 2_000_013),
+    bug("skip-fsync", "", 2_000_016),
     Bug { first_seed: 12_000_110, ..bug_with("answer-without-quorum", "P3", "isolated-node") },
     Bug { first_seed: 28_000_269, ..bug_with("follow-without-witness", "messages", "wrong-clocks") },
-    bug("retire-too-much", "retention", 10_000_018),
+    bug("retire-too-much", "retention", 10_000_020),
     bug("reuse-offsets", "P", 2_000_066),
     bug("skip-conditions", "P4", 2_000_011),
     bug("accept-gaps", "P", 2_000_010),
@@ -73,10 +73,10 @@ const BUGS: [Bug; 55] = [
     },
     bug("trust-unconfirmed-tails", "P3", TAILS),
     bug_in_pipeline("tail-keeps-removed-slices", "isolation", 13_000_000),
-    bug("take-unknown-for-failure", "P", 2_000_089),
+    bug("take-unknown-for-failure", "P", 2_000_097),
     bug("merge-twice", "the state", 7_000_007),
     bug("deletes-one-grace-early", "P8", 2_000_046),
-    bug("compaction-loses-newest", "P", 2_000_006),
+    bug("compaction-loses-newest", "P", 2_000_008),
     Bug {
         first_seed: 41_005_225,
         ..bug_with("tombstones-ignore-strays", "conservation: old value returned", "conservation")
@@ -84,7 +84,7 @@ const BUGS: [Bug; 55] = [
     // In transactions.
     bug_in_pipeline("read-past-stable", "isolation", 13_000_000),
     bug_in_pipeline("ignore-transaction-number", "transactions", 13_000_026),
-    bug_in_pipeline("ignore-pending-offsets", "exactly once", 13_000_105),
+    bug_in_pipeline("ignore-pending-offsets", "exactly once", 13_000_142),
     bug_in_pipeline("stable-as-end", "P3", 13_000_045),
     bug_in_pipeline("compact-past-stable", "compaction", 13_000_013),
     bug_in_pipeline("forget-deadline", "the simulation did not end: committed reads", 13_000_013),
@@ -99,12 +99,12 @@ const BUGS: [Bug; 55] = [
     // In tables.
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
     Bug { first_seed: 14_000_051, ..bug_with("share-older-export", "T2", "tables") },
-    Bug { first_seed: 14_000_126, ..bug_with("sweep-young-files", "T4", "tables") },
+    Bug { first_seed: 14_000_128, ..bug_with("sweep-young-files", "T4", "tables") },
     // Where features meet.
     Bug { first_seed: 15_000_016, ..bug_with("keep-dead-bytes", "erasure", "erasure") },
     Bug { first_seed: 15_000_004, ..bug_with("leak-dead-letters", "access", "tokens") },
     Bug { first_seed: 15_000_119, ..bug_with("queues-share-one-limit", "limits", "full-queues") },
-    Bug { first_seed: 15_000_038, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
+    Bug { first_seed: 15_000_153, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
     Bug {
         first_seed: 23_000_070,
         ..bug_with("dead-job-frees-key", "the simulation did not end: once keys", "once-keys")
@@ -113,8 +113,8 @@ const BUGS: [Bug; 55] = [
         first_seed: 23_000_000,
         ..bug_with("redrive-loses-id", "the simulation did not end: job ids", "once-keys")
     },
-    Bug { first_seed: 17_000_492, ..bug_with("trust-forwarded-writes", "mirrors", "mirrors") },
-    Bug { first_seed: 17_000_161, ..bug_with("skip-conditions", "mirrors", "mirrors") },
+    Bug { first_seed: 17_000_571, ..bug_with("trust-forwarded-writes", "mirrors", "mirrors") },
+    Bug { first_seed: 17_000_230, ..bug_with("skip-conditions", "mirrors", "mirrors") },
 ];
 
 #[test]
