@@ -82,13 +82,11 @@ impl FailedAttempt {
         let is_unknown = maybe_applied && verb.writes();
         match cause {
             Cause::Final(error) => error,
-            Cause::Diagnosed(cause) => {
+            Cause::Diagnosed(cause) if is_unknown => {
                 let error = ObjectStoreError::diagnosed(cause, verb, key, source);
-                match is_unknown {
-                    true => ObjectStoreError::outcome_unknown(verb, key, Arc::new(error) as SharedError),
-                    false => error,
-                }
+                ObjectStoreError::outcome_unknown(verb, key, Arc::new(error) as SharedError)
             }
+            Cause::Diagnosed(cause) => ObjectStoreError::diagnosed(cause, verb, key, source),
             _ if is_unknown => ObjectStoreError::outcome_unknown(verb, key, source),
             Cause::Throttled => ObjectStoreError::throttled(verb, key, source),
             Cause::Unavailable | Cause::ConditionFailed | Cause::RangeNotSatisfiable => {
