@@ -26,11 +26,13 @@ impl Handle {
         {
             reasons.push("the node has no vote; `carnax cluster add` gives it one".to_owned());
         }
+
         reasons.extend(self.start_concern().map(|concern| concern.sentence(true, true)));
         reasons.extend(self.floor_concern().map(|concern| concern.sentence(true, true)));
         if self.is_about_to_upgrade() {
             reasons.push("the feature level is being raised".to_owned());
         }
+
         if !state.appends_open {
             let wanted = state.voters_wanted;
             reasons
@@ -42,6 +44,7 @@ impl Handle {
         if status.leadership.leads && self.0.admin_token_pending.load(Ordering::Relaxed) {
             reasons.push("the configured administrator token is not created yet".to_owned());
         }
+
         reasons.extend(
             self.disk_space().shortage().map(|shortage| format!("the disk is nearly full: {shortage}")),
         );

@@ -89,6 +89,7 @@ pub(super) async fn start(
     let raft = open(settings, components, &identity, &stamper).await?;
     components.disk.seal(&identity)?;
     tracing::info!(node = %identity.node, %cluster, address = advertised, "node started");
+
     let parts = HandleParts {
         raft,
         entropy: Arc::clone(&components.entropy),
@@ -107,6 +108,7 @@ pub(super) async fn start(
         has_admin_token: settings.admin_token.is_some(),
     };
     let handle = Handle::new(parts, Arc::clone(store));
+
     let keep_key =
         || KeyKeeper::start(handle.clone(), components.disk.clone(), Arc::clone(&components.entropy));
     let key_keeper = OptionFuture::from(needs_key.then(keep_key)).await;
@@ -122,6 +124,7 @@ pub(super) async fn start(
     } else {
         Err(BackupOff { handle: handle.clone(), vault: vault.clone() })
     };
+
     Ok(Node {
         start_check,
         first_attempt,
